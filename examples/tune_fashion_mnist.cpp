@@ -1,6 +1,6 @@
 // Tunes a small libtorch network on Fashion-MNIST twice, on the same configurations: with successive halving, and in full.
 //   peerd run -n 4 tune_fashion_mnist [--trials 27] [--epochs 12] [--images 50000] [--output tune-run]
-// The output folder gets both studies, their reports and the learning curves. The same command resumes an interrupted run.
+// The output folder gets both studies, their reports and the learning curves. Add `--resume 1` to continue an interrupted run.
 #include "fashion_mnist.hpp"
 #include "tune_flags.hpp"
 
@@ -131,7 +131,8 @@ covey::task<void> search(const flags& given, std::string folder, std::string nam
                                 .sample = tune::random(),
                                 .prune = pruner,  // tune::asha(3)
                                 .study = study,
-                                .report = report};
+                                .report = report,
+                                .resume = given.number("--resume", 0) != 0};
     const tune::results found = co_await tune::run(options, covey::fn<fit>, epochs, images);
     network best;
     co_await found.restore(found.best(), best);
@@ -145,7 +146,7 @@ covey::task<void> search(const flags& given, std::string folder, std::string nam
 }
 
 covey::task<int> compare(covey::peer& self) {
-    const flags given(self.args(), {"--trials N", "--epochs N", "--images N", "--seed N", "--concurrency N", "--output FOLDER"});
+    const flags given(self.args(), {"--trials N", "--epochs N", "--images N", "--seed N", "--concurrency N", "--output FOLDER", "--resume N"});
     if (!given.are_valid()) co_return 2;
     const std::string folder(given.text("--output").empty() ? "tune-run" : given.text("--output"));
     std::filesystem::create_directories(folder);

@@ -1,6 +1,6 @@
 // Tunes a Python script that knows nothing of covey, and stops its unpromising runs early:
 //   peerd run -n 3 tune_script --script examples/tune_script.py --study rings.db
-// Each trial's log and checkpoints are in rings.db.trials/trial-N.
+// Each trial's log and checkpoints are in rings.db.trials. Add `--resume 1` to continue the study.
 #include "tune_flags.hpp"
 
 #include <covey/covey.hpp>
@@ -12,7 +12,7 @@
 namespace tune = covey::tune;
 
 covey::task<int> search(covey::peer& self) {
-    const flags given(self.args(), {"--script FILE", "--trials N", "--epochs N", "--study FILE"});
+    const flags given(self.args(), {"--script FILE", "--trials N", "--epochs N", "--study FILE", "--resume N"});
     if (!given.are_valid()) co_return 2;
     const std::string script(given.text("--script").empty() ? "examples/tune_script.py" : given.text("--script"));
     const std::uint64_t epochs = given.number("--epochs", 27);
@@ -25,7 +25,7 @@ covey::task<int> search(covey::peer& self) {
                               .step("epoch")
                               .checkpoints("model-{step}.json");
     const tune::options options{
-        .trials = given.number("--trials", 27), .prune = tune::asha(3), .use_main = true, .study = given.text("--study")};
+        .trials = given.number("--trials", 27), .prune = tune::asha(3), .use_main = true, .study = given.text("--study"), .resume = given.number("--resume", 0) != 0};
     const tune::results found = co_await tune::run(options, training);
     // [/program]
 

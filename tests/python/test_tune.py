@@ -37,6 +37,15 @@ def study(*words, **variables):
     return json.loads(run(TUNE, "--json", "--quiet", *words, **variables).stdout)
 
 
+def command(*words, code=0, **variables):
+    """Runs a grid, one trial at a time."""
+    return run(TUNE, "--quiet", "--study=s.db", "--sample=grid", "--concurrency=1", "--minimize=loss", *words, code=code, **variables)
+
+
+def grid(function, *values, **options):
+    return tune.run(function, {"x": tune.choice(*values)}, sample="grid", concurrency=1, quiet=True, **options)
+
+
 def rows(path, query):
     with contextlib.closing(sqlite3.connect(path)) as database:
         return database.execute(query).fetchall()
@@ -47,21 +56,21 @@ def test_the_command_reports_the_value_of_the_checkpoint_that_it_links():
     done = run(TUNE, "--peers", "3", "--csv", "all.csv", *TRAIN_FLAGS)
     assert re.match(r"best: trial \d, loss 1\n  x = 1\n", done.stdout) and "3 complete" in done.stderr
     assert Path("s.db.trials/best/inner/loss").read_text() == "1\n"
-    assert sorted(os.listdir(Path("s.db.trials/best").resolve().parent)) == ["at-2", "at-3"]
-    assert "<html" in Path("s.db.trials/report.html").read_text() and "param_x" in Path("all.csv").read_text()
-    assert run(TUNE, *TRAIN_FLAGS).stdout == done.stdout
+    assert sorted(os.listdir(Path("s.db.trials/best").resolve().parent)) == ["at-1", "at-2", "at-3"]
+    assert "<html" in Path("s.db.trials/report.html").read_text() and "state,loss,param_x" in Path("all.csv").read_text()
+    assert run(TUNE, "--resume", *TRAIN_FLAGS).stdout == done.stdout
 
 
 def test_kills_of_the_study_cost_no_result_and_no_retry():
-    text = "echo {trial} >> ../runs; mkdir once && { until test -s ../../pid; do sleep 0.01; done; kill -9 $(cat ../../pid); sleep 9; }; echo loss 1"
-    words = ["--study=s.db", "--trials=4", "--concurrency=1", "--retries=0", "--minimize=loss", "sh", "-c", text]
+    text = "echo {trial} >> {origin}/runs; mkdir once && { cd {origin}; until test -s pid; do sleep 0.01; done; kill -9 $(cat pid); sleep 9; }"
+    words = ["--study=s.db", "--resume", "--trials=4", "--concurrency=1", "--retries=0", "--minimize=loss", "sh", "-c", text + "; echo loss 1"]
     for _ in range(4):
         with started(TUNE, *words) as killed:
             write("pid", str(killed.pid))
             assert killed.wait() == -signal.SIGKILL
         os.remove("pid")
     assert [each["state"] for each in study(*words)["trials"]] == ["complete"] * 4
-    assert Path("s.db.trials/runs").read_text().split() == list("00112233")
+    assert Path("runs").read_text().split() == list("00112233")
 
 
 def test_a_file_has_the_options_and_flags_override_it():
@@ -91,6 +100,12 @@ def test_a_file_has_the_options_and_flags_override_it():
         ("--minimize loss --param x=uniform:0:1 true", "put {x} into"),
         ("--minimize loss --trials -1 true", "not a count"),
         ("--minimize loss --input absent true", "not in the working directory"),
+        ("--minimize loss --trials 0 true", "at least one"),
+        ("--minimize loss --resume true", "needs --study"),
+        ("--minimize loss --param x=uniform:0:1:-1 echo {x}", "step above 0"),
+        ("--minimize loss --pattern {los} true", "as in {loss}"),
+        ("--minimize loss --keep-checkpoints 1 true", "with {step}"),
+        ("--minimize", "--minimize"),
         ("--config absent", "cannot read absent"),
     ],
 )
@@ -190,16 +205,16 @@ def test_a_function_that_prunes_itself_is_not_complete():
 
 
 def test_a_broken_function_stops_its_study_and_runs_again_when_corrected():
-    write("data.txt", "2")
     space = {"x": tune.uniform(0, 1)}
 
     def fit(x):
         return x * int(Path("data.txt").read_text())
 
-    with pytest.raises(tune.StudyError, match=r"(?s)all failed in the same way.*`input`.*FileNotFoundError"):
+    with pytest.raises(tune.StudyError, match=r"(?s)all failed in the same way.*FileNotFoundError"):
         tune.run(fit, space, study="s.db", concurrency=1)
     assert rows("s.db", "SELECT state FROM trials") == [("failed",)] * 5
-    assert [each.state for each in tune.run(fit, space, study="s.db", trials=6, input="data.txt").trials] == ["complete"] * 6
+    write("data.txt", "2")
+    assert [each.state for each in tune.run(fit, space, study="s.db", resume=True, trials=6).trials] == ["complete"] * 6
     with pytest.raises(ValueError, match="did you mean --concurrency"):
         tune.run(fit, space, concurency=1)
 
@@ -217,7 +232,7 @@ def test_a_study_ends_with_its_script_and_resumes(number):
                 time.sleep(600)
             return x
 
-        found = tune.run(fit, {"x": tune.uniform(0, 1)}, trials=3, concurrency=1, retries=0, study="s.db")
+        found = tune.run(fit, {"x": tune.uniform(0, 1)}, trials=3, concurrency=1, retries=0, study="s.db", resume=True)
         print([each.state for each in found.trials])
     """
     marker = Path("s.db.trials/trial-1/pid")
@@ -226,6 +241,13 @@ def test_a_study_ends_with_its_script_and_resumes(number):
         first.send_signal(number)
         until(lambda: not is_running(pid) and not os.path.exists("s.db-lock") and not os.path.exists("s.db.trials-lock"))
     assert script(text).stdout == f"{['complete'] * 3}\n"
+
+
+def test_the_words_of_the_command_are_not_options():
+    words = "--trials=9", "[a,b]", "--", "", "-h"
+    for separator in ([], ["--"]):
+        found = study("--trials=1", "--minimize", "loss", *separator, "sh", "-c", 'printf "%s|" "$@" > given; echo loss 1', "sh", *words)
+        assert [Path(each["folder"], "given").read_text() for each in found["trials"]] == ["|".join(words) + "|"]
 
 
 def test_the_example():

@@ -13,7 +13,7 @@ from support import LIMIT_S, PEERD, run, script, started, until, write
 from test_tune import TUNE, pytestmark, study  # noqa: F401
 
 GRID = ["--quiet", "--sample=grid", "--param=x=choice:2,1,3", "--minimize=loss", "--concurrency=1"]
-MODEL = [*GRID, "--study=s.db", "--checkpoints=model", "sh", "t.sh", "{x}"]
+MODEL = [*GRID, "--study=s.db", "--resume", "--checkpoints=model", "sh", "t.sh", "{x}"]
 
 
 @pytest.fixture
@@ -46,13 +46,20 @@ def test_sent_code_beats_a_checkout_of_the_host(host, words):
     assert "loss 1\n" in run(TUNE, *host("a"), *GRID, *words).stdout
 
 
-@pytest.mark.parametrize("has_checkout", [True, False])
-def test_with_single_files_the_origin_is_the_checkout_of_the_host(host, has_checkout):
+def test_with_single_files_the_origin_is_what_was_sent(host):
     write("v", "5")
-    if has_checkout:
-        write("../a/v", "7")
-    done = run(TUNE, *host("a")[:2], "--files=v", *GRID, "sh", "-c", "cd {origin} && echo loss={x}$(cat v)")
-    assert ("loss 17\n" if has_checkout else "loss 15\n") in done.stdout and ("a host's own" in done.stderr) == has_checkout
+    write("../a/v", "7")
+    assert "loss 15\n" in run(TUNE, *host("a")[:2], "--files=v", *GRID, "sh", "-c", "cd {origin} && echo loss={x}$(cat v)").stdout
+
+
+def test_the_checkout_of_a_host_is_used_only_if_it_has_the_same_sources(host):
+    for folder in (".", "../a"):
+        write(f"{folder}/t.sh", ". ./settings.ini; echo loss=$1$v")
+        write(f"{folder}/settings.ini", "v=5")
+    words = *host("a")[:2], *GRID, "sh", "t.sh", "{x}"
+    assert "loss 15\n" in run(TUNE, *words).stdout
+    write("settings.ini", "v=6")
+    assert "Send them with --working-dir" in run(TUNE, *words, code=1).stderr
 
 
 def test_a_host_that_shares_the_directory_uses_the_original(host):
@@ -60,14 +67,14 @@ def test_a_host_that_shares_the_directory_uses_the_original(host):
     assert len(Path("log").read_text().split()) == 3 and "a host uses" not in done.stderr
 
 
-def test_sent_code_reads_data_of_the_host_and_the_user_is_told(host):
+def test_sent_code_reads_data_of_the_host_that_it_names(host):
     os.mkdir("../a")
     write("../a/data/v", "7")
     write("data/v", "5")
     write("t.sh", "echo loss=$(cat data/v)$(cat $2)$EXTRA")
     words = ["--exclude=data", "--input=data", "sh", "t.sh", "{x}", "{origin}/data/v"]
     done = run(TUNE, *host("a"), *GRID, *words, EXTRA="9")
-    assert "loss 77\n" in done.stdout and "data was not sent" in done.stderr and "variables: EXTRA;" in done.stderr
+    assert "loss 77\n" in done.stdout and "variables: EXTRA;" in done.stderr
 
 
 def test_a_function_gets_sent_modules_and_only_the_variables_that_were_passed(host):
@@ -81,7 +88,7 @@ def test_a_function_gets_sent_modules_and_only_the_variables_that_were_passed(ho
         print(tune.run(fit, dict(x=tune.flag()), trials=1, address={host("a")[1]!r}, working_dir=".", env=dict(PASSED=20)).best.value)
     """
     done = script(text, IN_MODULE="1", IN_FUNCTION="2", PASSED="4", UNUSED="8")
-    assert done.stdout == "120.0\n" and "variables: ASSIGNED, IN_FUNCTION, IN_MODULE;" in done.stderr
+    assert done.stdout == "120.0\n"
 
 
 def test_a_copy_counts_for_its_own_study_only(host):
@@ -103,11 +110,11 @@ def test_the_leading_model_outlasts_the_disk_of_its_host(host, tmp_path):
     wait = f"for i in $(seq 1200); do [ -e {tmp_path}/go ] && break; sleep .1; done"
     write("t.sh", f"if [ $1 = 3 ]; then {wait}; fi; echo $1 > model; echo loss=$1")
     with started(TUNE, *host("a"), *MODEL) as running:
-        until(Path("s.db.trials/best.copy/trial-1/best").exists)
-        shutil.rmtree("../a/s.db.trials/trial-1")
+        until(lambda: list(Path("s.db.trials").glob("*/best.copy/trial-1.best")))
+        shutil.rmtree(Path("../a/s.db.trials/trial-1").resolve())
         write("../go", "")
         assert running.wait(LIMIT_S) == 0
-    assert Path("s.db.trials/best").read_text() == "1\n" and os.listdir("s.db.trials/best.copy") == ["trial-1"]
+    assert Path("s.db.trials/best").read_text() == "1\n" and {each.stem for each in Path("s.db.trials").glob("*/best.copy/*")} == {"trial-1"}
 
 
 def test_the_models_of_a_pareto_front_are_copied(host):

@@ -19,26 +19,23 @@ def test_a_trial_has_the_arguments_constants_and_library_settings_of_its_script(
     """
     done = run(sys.executable, write("script.py", text), "10")
     assert (done.stdout, done.stderr) == ("35.0\n", "")
-    assert "still count" in run(sys.executable, "script.py", "20").stderr
-    assert "still count" in run(sys.executable, write("script.py", text.replace("=3", "=4")), "10").stderr
 
 
 @pytest.mark.parametrize("first", ["pass", "import lib"])
-def test_other_state_of_a_module_gets_a_warning(first):
+def test_a_trial_sees_what_the_script_has_changed_in_a_module(first):
     write("lib.py", "import types\ncfg = types.SimpleNamespace(target=1)")
     text = f"""
-        import lib, warnings
         from covey import tune
+        import lib
 
         def fit():
             {first}
             return lib.cfg.target
 
-        warnings.simplefilter("ignore")
         lib.cfg.target = 3
-        tune.run(fit, {{}}, trials=2, quiet=True)
+        print([each.value for each in tune.run(fit, {{}}, trials=2, quiet=True).trials])
     """
-    assert script(text).stderr.count("lib.cfg.target differs") == 1
+    assert script(text).stdout == "[3.0, 3.0]\n"
 
 
 def test_a_seeded_script_can_be_repeated_and_its_trials_differ():

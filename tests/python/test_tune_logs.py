@@ -1,10 +1,12 @@
 """What covey-tune makes of logs with several values for a step, of options without effect, and of comments."""
 
 import json
+import re
+import shlex
 from pathlib import Path
 
 import pytest
-from support import run, write
+from support import TOP, run, write
 from test_tune import TUNE, pytestmark  # noqa: F401
 
 PHASES = "epoch,phase,loss\n1,train,1\n1,val,6\n2,train,0\n2,val,4\n"
@@ -14,7 +16,7 @@ CURVE = "epoch 1 loss 5\nepoch 2 loss 2\nepoch 3 loss 3\n"
 
 
 def read_log(log, flags, code=0):
-    """Returns the result, the curve and the warnings of a trial that prints this log and saves it as log.csv."""
+    """Returns the result, the curve and the messages of a trial that prints this log and saves it as log.csv."""
     write("log", log)
     words = ["--json", "--quiet", "--trials=1", "--minimize=loss", *flags.split(), "sh", "-c", "tee log.csv < {origin}/log"]
     done = run(TUNE, *words, code=code)
@@ -29,20 +31,54 @@ def read_log(log, flags, code=0):
         ("epoch,loss\n1,5\n,3\n", "--metrics-file=log.csv"),
         (FOLDS, ""),
         (RANKS, ""),
-        ("epoch 2 loss 1\nepoch 1 loss 2\n", ""),
+        ("loss 9\nepoch 1 loss 2\n", ""),
+        ("\repoch=1 loss=2\repoch=1 loss=1\n", ""),
         ("epoch 1 loss 1 size 2\nsize 3\n", "--minimize=size"),
     ],
 )
-def test_several_values_for_a_step_get_a_warning(log, flags):
-    warning = read_log(log, "--step=epoch " + flags)[2]
-    assert "`select`" in warning and "`combine`" in warning
+def test_several_values_for_a_step_stop_the_study(log, flags):
+    message = read_log(log, "--step=epoch --trials=9 --concurrency=1 " + flags, code=1)[2]
+    assert "trial 0 has stopped the study" in message and "`select`" in message and not Path("trials/trial-1").exists()
+
+
+@pytest.mark.parametrize(
+    ("log", "flags", "option"),
+    [
+        ("fold 1 loss: 3\nfold 2 loss: 4\n", "", "combine"),
+        (CURVE, "", "step"),
+        (CURVE, "--step=Epoch", "step"),
+        ("loss\n1\n2\n", "--metrics-file=log.csv", "combine"),
+        ("train loss 1 val loss 2\n", "--result=last", "pattern"),
+        ("loss 1,234.5\n", "", "pattern"),
+        ("loss 900ms\n", "", "pattern"),
+        (CURVE, "--step=epoch --checkpoints=log.csv", "result"),
+    ],
+)
+def test_unclear_values_stop_the_study_and_name_the_option(log, flags, option):
+    message = read_log(log, flags, code=1)[2]
+    assert "trial 0 has stopped the study" in message and f"`{option}`" in message
+
+
+@pytest.mark.parametrize(
+    ("log", "flags", "fails"),
+    [
+        ("epoch,loss\n1,4\n2,\n", "--step=epoch", True),
+        ("epoch,loss\n1,4\n2,\n", "--step=epoch --result=best", False),
+        ("fold,loss\n1,\n2,4\n", "--combine=mean", True),
+        ("epoch,loss\n1,5\n2,\n3,4\n4,\n", "--step=epoch", False),
+        ("epoch,loss,test\n1,4,\n2,,7\n", "--step=epoch", False),
+    ],
+)
+def test_an_empty_cell_for_nan_fails_its_trial(log, flags, fails):
+    result, _, message = read_log(log, flags + " --metrics-file=log.csv", code=int(fails))
+    assert "as pandas does for NaN" in message if fails else result == 4
 
 
 @pytest.mark.parametrize(
     ("log", "flags", "result", "curve"),
     [
         (PHASES, "--step=epoch --metrics-file=log.csv --select=phase=val", 4, [6, 4]),
-        (PHASES, "--metrics-file=log.csv --select=train", 0, [1, 0]),
+        (PHASES, "--metrics-file=log.csv --select=train --result=last", 0, [1, 0]),
         (PHASES, "--step=epoch --metrics-file=log.csv --combine=last --prune=asha", 4, [6, 4]),
         (FOLDS, "--step=epoch --select=fold=1", 1, [9, 1]),
         (FOLDS, "--step=epoch --combine=mean", 2, [8, 2]),
@@ -57,22 +93,36 @@ def test_several_values_for_a_step_get_a_warning(log, flags):
         ("epoch 1\nval loss 2\neval loss 3\n", "--step=epoch --select=val", 2, [2]),
         (CURVE + "epoch 3 loss 3\n", "--step=epoch", 3, [5, 2, 3]),
         (CURVE, "--result=best", 2, [5, 2, 3]),
+        (CURVE, "--result=last --checkpoints=log.csv", 3, [5, 2, 3]),
+        (FOLDS + "epoch 3 loss 0\n", "--step=epoch --combine=mean", 2, [8, 2]),
+        ("\repoch=1 loss=2\repoch=1 loss=1\repoch=2 loss=3", "--step=epoch --combine=last", 3, [1, 3]),
+        ("[0]\tloss:5\n[12:30:00] note [7]\n[1]\tloss:4\n", "--step=[", 4, [5, 4]),
+        ("#1 train loss 1 val=2ms\n#2 train loss 0 val=3ms\n", "--step=n --pattern=#{n}*val={loss}ms", 3, [2, 3]),
     ],
 )
 def test_options_say_which_value_is_meant(log, flags, result, curve):
     assert read_log(log, flags) == (result, curve, "")
 
 
+def test_the_options_of_the_manual_read_the_line_of_each_trainer():
+    manual = (TOP / "docs/how-to/tune-scripts.md").read_text()
+    table = re.findall(r"^\| .* \| `(.*)` \| `(--minimize .*)` \|$", manual, re.MULTILINE)
+    assert len(table) == 7
+    for line, options in table:
+        write("log", line.replace("`, then `", "\n").replace("] ", "]\t"))
+        found = json.loads(run(TUNE, "--json", "--trials=1", *shlex.split(options), "cat", "log").stdout)
+        assert found["trials"][0]["reports"] == [[3, 0.25]], options
+
+
 def test_a_selection_or_combination_that_does_not_fit_is_reported():
     assert '"loss" with fold=2' in read_log(FOLDS, "--select=fold=2", code=1)[2]
     assert "as in mean:5" in read_log(FOLDS, "--step=epoch --combine=mean --prune=asha", code=1)[2]
-    assert "lack values" in read_log(FOLDS + "epoch 3 loss 0\n", "--step=epoch --combine=mean")[2]
     assert "expected mean" in read_log(FOLDS, "--combine=average", code=2)[2]
 
 
 def test_the_best_step_counts_with_a_single_checkpoint_and_across_a_restart():
-    result, _, warning = read_log(CURVE, "--result=best --checkpoints=log.csv")
-    assert result == 2 and "no later step replaces it" in warning and Path("trials/best.csv").read_text() == CURVE
+    assert read_log(CURVE, "--result=best --checkpoints=log.csv")[0] == 2
+    assert Path("trials/best.csv").read_text() == CURVE
     text = "mkdir once && { echo epoch 1 gain 7; echo epoch 2 gain 9; exit 1; }; echo epoch 2 gain 4"
     flags = ["--trials=1", "--maximize=gain", "--step=epoch", "--result=best", "--retry-failed=1"]
     assert run(TUNE, *flags, "sh", "-c", text).stdout.startswith("best: trial 0, gain 7\n")
@@ -88,7 +138,7 @@ def test_the_best_step_counts_with_a_single_checkpoint_and_across_a_restart():
     ],
 )
 def test_an_option_without_effect_gets_a_warning(log, flags, cause):
-    assert cause in read_log(log, flags)[2]
+    assert cause in read_log(log, flags + " --result=last")[2]
 
 
 def test_a_file_may_have_comments():
@@ -103,6 +153,6 @@ def test_a_file_may_have_comments():
         "    sh {x} #fff # a color",
     ]
     done = run(TUNE, "--config", write("tune.conf", "\r\n".join(lines)))
-    given = {each.read_text() for each in Path("trials").glob("*/output.log")}
+    given = {each.read_text() for each in Path("trials").glob("*/*.log")}
     assert given == {"1 # 2 it's #fff # loss 1\n", "1 # 2 c# #fff # loss 1\n"}
-    assert done.stderr.count("\n") == 2 and "ties at 1" in done.stderr and "line 8: the text from #" in done.stderr
+    assert done.stderr.count("\n") == 1 and "line 8: the text from #" in done.stderr

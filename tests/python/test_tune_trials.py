@@ -16,8 +16,8 @@ grid = functools.partial(tune.run, sample="grid", concurrency=1, quiet=True)
 
 
 def test_trials_share_preloaded_modules_and_no_state():
-    write("heavy.py", "open('../imports', 'a').write('heavy ')\nseen = []")
-    write("light.py", "open('../imports', 'a').write('light ')\nlog = open('log', 'w')")
+    write("heavy.py", "open('../../imports', 'a').write('heavy ')\nseen = []")
+    write("light.py", "open('../../imports', 'a').write('light ')\nlog = open('log', 'w')")
     text = """
         import os
         from covey import tune
@@ -38,20 +38,28 @@ def test_trials_share_preloaded_modules_and_no_state():
     assert Path("trials/imports").read_text() == "heavy light light light "
 
 
-def test_a_library_is_preloaded_unless_the_function_may_configure_it_first():
-    def plain():
-        import sys
+def test_a_library_is_preloaded_once_it_is_known_unless_the_function_configures_it_first():
+    text = """
+        import os, sys
+        from covey import tune
 
-        before = "numpy" in sys.modules
+        def plain():
+            before = "numpy" in sys.modules
+            import numpy
+            return numpy.float64(before)
+
+        def configuring():
+            os.environ["OPENBLAS_NUM_THREADS"] = "7"
+            return plain()
+
+        def preloaded(function, **options):
+            return [each.value for each in tune.run(function, {}, trials=2, concurrency=1, quiet=True, **options).trials]
+
+        assert [preloaded(plain), preloaded(configuring), preloaded(plain, preload=False)] == [[0, 1], [0, 0], [0, 0]]
         import numpy
-
-        return numpy.float64(before)
-
-    def configuring():
-        os.environ["OPENBLAS_NUM_THREADS"] = "1"
-        return plain()
-
-    assert [each.best.value for each in (grid(plain, {}), grid(configuring, {}), grid(plain, {}, preload=False))] == [1, 0, 0]
+        assert preloaded(plain) == [1, 1]
+    """
+    script(text)
 
 
 def test_a_trial_finishes_its_writing_however_late():
@@ -89,12 +97,12 @@ def test_a_reused_process_runs_each_trial_in_its_own_folder():
         seen.append(tune.current().number)
         print(seen)
         Path("x").write_text(str(x))
-        tune.report(loss=x)
-        tune.report(loss=x)
+        tune.report(step=1, loss=x)
+        tune.report(step=2, loss=x)
 
     found = grid(fit, {"x": tune.choice(2, 3, 1)}, prune="asha:2", reuse_process=True).trials
     assert [(each.state, Path(each.folder, "x").read_text()) for each in found] == [("complete", "2"), ("pruned", "3"), ("complete", "1")]
-    assert found[2].reports == [(1, 1), (2, 1)] and Path(found[2].folder, "output.log").read_text().startswith("[0, 1, 2]")
+    assert found[2].reports == [(1, 1), (2, 1)] and Path(found[2].folder + ".log").read_text().startswith("[0, 1, 2]")
 
 
 @pytest.mark.parametrize("reuse", [False, True])
@@ -108,8 +116,8 @@ def test_the_end_of_a_trial_does_not_affect_the_next(reuse):
             os.kill(os.getppid(), signal.SIGKILL)
             time.sleep(600)
         if end == "orphan":
-            Path("../pid").write_text(str(subprocess.Popen(["sleep", "600"]).pid))
-        return end == "last" and os.path.exists("/proc/" + Path("../pid").read_text())
+            Path("../../pid").write_text(str(subprocess.Popen(["sleep", "600"]).pid))
+        return end == "last" and os.path.exists("/proc/" + Path("../../pid").read_text())
 
     found = grid(fit, {"end": tune.choice("first", "crash", "exit", "server", "orphan", "last")}, reuse_process=reuse).trials
     assert [each.state for each in found] == ["complete", "failed", "failed", "failed", "complete", "complete"]

@@ -1,5 +1,5 @@
 if(NOT TARGET covey::tune)
-  add_test(NAME test_tune COMMAND sh -c "echo 'SKIPPED: covey::tune needs SQLite (Debian: libsqlite3-dev)'; exit 77")
+  add_test(NAME test_tune COMMAND sh -c "echo 'SKIPPED: covey::tune needs SQLite and RapidJSON (Debian: libsqlite3-dev rapidjson-dev)'; exit 77")
   set_tests_properties(test_tune PROPERTIES LABELS unit SKIP_RETURN_CODE 77)
   return()
 endif()

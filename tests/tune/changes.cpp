@@ -45,7 +45,8 @@ std::set<values> enumerate(const space& all, std::size_t points) {
     std::set<values> found{{}};
     for (const dimension& each : all) {
         const distribution& range = each.range;
-        const double steps = range.kind < kind::integer ? static_cast<double>(points) - 1 : range.high - range.low;
+        double steps = range.kind < kind::integer ? static_cast<double>(points) - 1 : range.high - range.low;
+        if (range.step != 0) steps = std::round((range.high - range.low) / range.step);
         std::set<values> longer;
         for (values known : found) {
             for (double i = 0; i <= steps; ++i) {
@@ -66,6 +67,7 @@ distribution random_range(covey::random_source& random, bool has_reals) {
     const std::uint64_t which = random.below(has_reals ? 4 : 3);
     if (which < 2) return {which == 0 ? kind::integer : kind::log_integer, low, low + width};
     if (which == 3 && random.chance(0.5)) return {kind::log_uniform, std::pow(10, -low), std::pow(10, 1 + width - low)};
+    if (which == 3 && random.chance(0.5)) return {kind::uniform, low, low + 0.2 * width, {}, 0.1 * static_cast<double>(1 + random.below(2))};
     if (which == 3) return real_range(low, low + 1 + width);
     std::vector<tune::alternative> offered{{"1", true, 1}, {"2", true, 2}, {"3", true, 3}, {"x"}};
     random.shuffle(std::span(offered));
@@ -165,6 +167,7 @@ TEST_CASE("after random changes of a discrete space, every sampler tries exactly
             const std::size_t before = trials.size(), added = random.chance(0.6) ? untried.size() : random.below(untried.size() + 1);
             const bool runs_out = added == untried.size();
             how.trials = before + added + (is_grid && runs_out ? 5 : 0);
+            if (how.trials == 0) continue;  // that would be the default
             const std::size_t late = random.below(2 * all.size());
             how.find_appended = true;
             how.find_appended_late = late < all.size();
@@ -191,6 +194,7 @@ TEST_CASE("after random changes, each trial has its own files, and training is o
             std::set<values> untried = enumerate(all, 0);
             for (const trial_record& each : trials) untried.erase(values_of(each));
             const std::size_t wanted = trials.size() + random.below(untried.size() + 1);
+            if (wanted == 0) continue;
             const tune::options how{.trials = wanted, .seed = seed, .sample = sampler, .find_appended = may_rerun};
             effects.unrecorded_trainings = 0;
             trials = resume(how, all, trials, 1 + random.below(3), SIZE_MAX, &effects);
@@ -239,6 +243,7 @@ std::vector<trial_record> restated(std::vector<trial_record> trials, const space
             if (range.kind == kind::choice || text == "x") continue;
             const double number = trial.real(each.name);
             const bool is_whole = range.kind == kind::integer || range.kind == kind::log_integer;
+            if (range.step != 0 && std::abs(std::remainder(number - range.low, range.step)) > 1e-9) continue;
             if (number >= range.low && number <= range.high && (!is_whole || number == std::round(number)))
                 kept.push_back({each.name, range, number});
         }

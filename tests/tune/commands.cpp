@@ -23,12 +23,14 @@ public:
     tune::results run(tune::options how, const tune::program& what) { return self.run(start(how, what)); }
     covey::task<tune::results> start(tune::options how, const tune::program& what) const {
         how.study = study_file;
-        how.quiet = true;
+        how.quiet = how.resume = how.accept_changes = true;
         return tune::run(how, what);
     }
     std::string file(std::size_t trial, const std::string& name) const {
         return study_file + ".trials/trial-" + std::to_string(trial) + "/" + name;
     }
+    /// Returns the path of one of covey's records, such as ".log".
+    std::string record(std::size_t trial, const std::string& suffix) const { return fs::canonical(file(trial, "")).string() + suffix; }
     bool is_alive(std::size_t trial) const { return is_running(std::stoi(read_file(file(trial, "pid")))); }
 
     static covey::peer_config config() {
@@ -38,6 +40,12 @@ public:
         return made;
     }
 
+    bench() { fs::current_path(folder.path()); }  // trials get copies of its files
+    ~bench() { fs::current_path(home); }
+    bench(const bench&) = delete;
+    bench& operator=(const bench&) = delete;
+
+    fs::path home = fs::current_path();
     temporary_directory folder;
     std::string study_file = folder.file("study");
     covey::peer self{config()};
@@ -61,7 +69,7 @@ TEST_CASE("each command gets its parameters, its folder and its GPU", "[tune]") 
         CHECK(each.values == std::vector<double>{each.real("n"), 2});
         const std::string word = each.text("word") == "b" ? " b" : " a {n}";
         CHECK(read_file(on.file(each.number, "mine")) == std::to_string(each.number) + " " + each.text("n") + word + " {other}\n");
-        CHECK(read_file(on.file(each.number, "output.log")) == "loss=" + each.text("n") + " size=2\n");
+        CHECK(read_file(on.record(each.number, ".log")) == "loss=" + each.text("n") + " size=2\n");
         CHECK_THAT(read_file(on.file(each.number, "gpu")), !Contains(",") && !Catch::Equals("\n"));
     }
     CHECK(read_file(on.file(0, "gpu")) != read_file(on.file(1, "gpu")));
@@ -86,7 +94,7 @@ TEST_CASE("a command that fails costs its trial, and one that cannot start costs
     const auto what =
         shell("case {trial} in 0) echo loss=1; echo broken >&2; exit 3;; 1) echo los=1;; 2) echo loss=1;; *) echo it 1 loss=nan;; esac");
     const tune::results found = on.run({.trials = 4}, what.step("it"));
-    CHECK_THAT(found.trials().at(0).error, Contains("exit code 3") && Contains("broken") && Contains("trial-0/output.log"));
+    CHECK_THAT(found.trials().at(0).error, Contains("exit code 3") && Contains("broken") && Contains("trial-0.log"));
     CHECK_THAT(found.trials().at(1).error, Contains("no number after \"loss\""));
     CHECK_THAT(found.trials().at(2).error, Contains("no step after \"it\""));
     CHECK_THAT(found.trials().at(3).error, Contains("NaN"));
@@ -108,11 +116,11 @@ TEST_CASE("a changed study runs each command once, and never in the folder of an
     bench on;
     const auto run = [&on](const std::string& more, std::int64_t high) {
         auto what =
-            shell("echo {a} " + more + " >>{folder}/../runs; test -f done || echo {a} >done; echo loss $(cat done)").integer("a", 1, high);
+            shell("echo {a} " + more + " >>{origin}/runs; test -f done || echo {a} >done; echo loss $(cat done)").integer("a", 1, high);
         if (!more.empty()) what = what.choice("b", "x", "y");
         const tune::results found = on.run({.concurrency = 1, .sample = tune::grid()}, what);
         for (const trial_record& each : found.trials()) CHECK(each.value() == each.real("a"));
-        const std::string runs = read_file(on.study_file + ".trials/runs");
+        const std::string runs = read_file(on.folder.file("runs"));
         return std::pair(found.trials().size(), static_cast<std::size_t>(std::count(runs.begin(), runs.end(), '\n')));
     };
     using counts = std::pair<std::size_t, std::size_t>;
@@ -120,9 +128,10 @@ TEST_CASE("a changed study runs each command once, and never in the folder of an
     CHECK(run("{b}", 1) == counts(2, 2));
     CHECK(run("", 2) == counts(4, 4));
     CHECK(run("{b}", 2) == counts(6, 6));
+    const fs::path earlier = fs::canonical(on.file(5, "done"));
     fs::remove(on.study_file);
     CHECK(run("", 2) == counts(2, 8));
-    CHECK(fs::exists(on.study_file + ".trials/trial-1.old-1/done"));
+    CHECK((fs::exists(earlier) && !fs::exists(on.file(5, "done"))));
 }
 
 TEST_CASE("the best checkpoint of a command is kept, whether it saves or prints first, and across a restart", "[tune]") {
@@ -131,9 +140,9 @@ TEST_CASE("the best checkpoint of a command is kept, whether it saves or prints 
     const std::string both = GENERATE(false, true) ? save + print : print + save;
     const auto what = shell("i=0; for loss in 5 nan 1 4 3 2; do i=$((i + 1)); test -e seen-$i && continue; touch seen-$i;" + both +
                             "test $i != 4 || exit 1; done");
-    const tune::results found = on.run({.trials = 1, .retry_failed = 1}, what.step("epoch").checkpoints("out/at-{step}"));
+    const tune::results found = on.run({.trials = 1, .retry_failed = 1}, what.step("epoch").checkpoints("out/at-{step}").keep_checkpoints(2));
     CHECK(summary(found.trials().at(0)) == "complete value 2 1:5 2:nan 3:1 4:4 5:3 6:2");
-    CHECK(read_file(on.file(0, "best/state")) == "3\n");
+    CHECK(read_file(on.record(0, ".best/state")) == "3\n");
     CHECK((count_files(on.file(0, "out")) == 2 && fs::exists(on.file(0, "out/at-06"))));
 }
 
@@ -143,8 +152,8 @@ TEST_CASE("a checkpoint that a restarted command has replaced loses its earlier 
         "test -e again && losses='4 5 3 6' || losses='2 1 3'; i=0; for loss in $losses; do i=$((i + 1));"
         "echo $loss >at-$i; echo epoch $i loss $loss; done; sleep 0.1; ! mkdir again");
     const tune::results again = on.run({.trials = 1, .retry_failed = 1}, failing.step("epoch").checkpoints("at-{step}").result_of_best());
-    CHECK((again.best().value() == 3 && read_file(on.file(0, "best")) == "3\n"));
-    CHECK_FALSE(fs::exists(on.file(0, "at-2")));
+    CHECK((again.best().value() == 3 && read_file(on.record(0, ".best")) == "3\n"));
+    CHECK(fs::exists(on.file(0, "at-2")));
 }
 
 TEST_CASE("a command that has run to its end keeps its result, although a report would have pruned it", "[tune]") {
@@ -172,12 +181,12 @@ TEST_CASE("a command that is pruned at its last step may end by itself", "[tune]
 
 TEST_CASE("a study stops when its first trials fail alike, and runs them again", "[tune]") {
     bench on;
-    const auto what = shell("echo epoch 1 loss 9; cat {folder}/../loss || { echo no file for {x} at $$; false; }").uniform("x", 0, 1);
+    const auto what = shell("cat data || { echo no file for {x} at $$; false; }").uniform("x", 0, 1);
     CHECK_THROWS_WITH(on.run({.concurrency = 1, .max_initial_failures = 5}, what),
                       Contains("all failed in the same way") && Contains("no file for"));
     CHECK(tune::results::load(on.study_file).trials().size() == 5);
     CHECK(on.run({.trials = 7}, what).count(trial_state::failed) == 7);
-    on.folder.write("study.trials/loss", "loss 1\n");
+    on.folder.write("data", "loss 1\n");
     CHECK(on.run({.trials = 8}, what).count(trial_state::complete) == 8);
 }
 
@@ -189,27 +198,25 @@ TEST_CASE("by default, a study warns when its first trials fail alike, and goes 
     CHECK_THAT(said, Contains("all failed in the same way") && Contains("exit code 1"));
 }
 
-TEST_CASE("outputs that trials share are refused in an input, and get a warning behind another link", "[tune]") {
+TEST_CASE("outputs that trials share are refused in an input", "[tune]") {
     bench on;
     CHECK_THROWS_WITH(on.run({}, shell("").input("out/").checkpoints("./out/model")), Contains("all trials share the input out"));
     CHECK_THROWS_WITH(on.run({}, shell("").input("log.csv").metrics_file("log.csv")), Contains("all trials share"));
-    const auto what = shell("ln -s .. out; touch out/model; echo loss 1").checkpoints("out/model");
-    CHECK_THAT(covey_test_train::warnings_of([&] { on.run({.trials = 1}, what); }), Contains("out of the trial's folder"));
 }
 
-TEST_CASE("a command's own `best` does not get the value of another checkpoint", "[tune]") {
+TEST_CASE("a choice among real numbers reaches a command as one", "[tune]") {
     bench on;
-    on.run({.trials = 1}, shell("touch model best; echo loss 1").checkpoints("model"));
-    CHECK_FALSE(fs::exists(on.file(0, "best.txt")));
+    const tune::results found = on.run({.trials = 1}, shell("echo {x} {n} {y} loss 1").choice("x", 1.0).choice("n", 1).uniform("y", 2, 3, 5));
+    CHECK(read_file(found.best().folder + ".log") == "1.0 1 2.0 loss 1\n");
 }
 
 TEST_CASE("failed trials run again after a correction or with retry_failed, and complete ones do not", "[tune]") {
     bench on;
     const auto run = [&on](const std::string& limit, std::uint32_t retry_failed) {
-        const auto what = shell("echo >>../runs; echo loss " + limit + "; test {trial} -lt " + limit);
+        const auto what = shell("echo >>{origin}/runs; echo loss " + limit + "; test {trial} -lt " + limit);
         const tune::results found = on.run({.trials = 3, .retry_failed = retry_failed}, what);
         CHECK(summaries(tune::results::load(on.study_file).trials()) == summaries(found.trials()));
-        return summary(found.trials().at(1)) + ", " + std::to_string(read_file(on.study_file + ".trials/runs").size());
+        return summary(found.trials().at(1)) + ", " + std::to_string(read_file(on.folder.file("runs")).size());
     };
     CHECK(run("1", 0) == "failed 1:1, 3");
     CHECK(run("1", 0) == "failed 1:1, 3");
@@ -228,7 +235,7 @@ TEST_CASE("the frozen study of a command opens, and runs its failed trial again"
     fs::copy(sample("v1-command/study.db"), on.study_file);
     CHECK(summaries(tune::results::load(on.study_file).trials()) == std::vector<std::string>{"complete value 0 1:0", "failed 1:1"});
     CHECK(on.run({.trials = 2}, shell("echo loss {trial}; exit {trial}")).count(trial_state::failed) == 1);
-    CHECK_FALSE(fs::exists(on.file(1, "output.log")));
+    CHECK_FALSE(fs::exists(on.file(1, "")));
     CHECK(on.run({.trials = 2}, shell("echo loss {trial}")).count(trial_state::complete) == 2);
 }
 
@@ -247,7 +254,7 @@ TEST_CASE("tune_script tunes a Python script on three peers with at most half of
     if (!fs::exists(program("tune_script"))) return skip("the examples are not built");
     if (process({"/bin/sh", "-c", "python3 -c 'import sqlite3'"}).wait(limit(60s)) != 0) return skip("Python is not installed");
     const temporary_directory folder;
-    const std::string path = folder.file("study"), script = fs::relative(sample("lockstep_script.py")).string();
+    const std::string path = folder.file("study"), script = fs::absolute(sample("lockstep_script.py")).string();
     // A trial that is pruned at its last epoch races to its end, so that epoch is not one at which ASHA decides.
     process job =
         peerd({"run", "-n", "3", "--threads", "1", program("tune_script"), "--script", script, "--study", path, "--epochs", "26"});
@@ -257,13 +264,13 @@ TEST_CASE("tune_script tunes a Python script on three peers with at most half of
     const tune::results found = tune::results::load(path);
     std::size_t epochs = 0;  // all that the scripts have printed, also while they were being stopped
     for (const trial_record& each : found.trials()) {
-        std::istringstream log(read_file(path + ".trials/trial-" + std::to_string(each.number) + "/output.log"));
+        std::istringstream log(read_file(each.folder + ".log"));
         for (std::string line; std::getline(log, line);) epochs += line.starts_with("epoch ") ? 1U : 0U;
     }
     CHECK(found.count(trial_state::complete) + found.count(trial_state::pruned) == 27);
     CHECK(epochs <= 27 * 26 / 2);
     CHECK(found.best().value() < 0.2);
-    CHECK(has(read_file(path + ".trials/trial-" + std::to_string(found.best().number) + "/best"), "units"));
+    CHECK(has(read_file(found.best().folder + ".best"), "units"));
 }
 
 }  // namespace covey_test_tune_commands

@@ -24,18 +24,18 @@ void add_hostile_trials(study& to, const std::vector<double>& values) {
     for (const bool fails : {false, true}) {
         const attempt_id attempt = start(to);
         to.suggest(attempt, hostile, choice_of({hostile.c_str(), "</svg><script>"}));
-        to.suggest(attempt, "x", real_range());
+        to.suggest(attempt, "x", {distribution::type::uniform, 0, 1, {}, 0.25});
         to.report(attempt, {0, std::nan("")});
         to.report(attempt, {5, 1});
         to.end(attempt, fails ? outcome{outcome::type::failed, {}, hostile} : outcome{outcome::type::returned, values});
     }
 }
 
-TEST_CASE("a study's file keeps any text, NaN and infinity", "[tune]") {
+TEST_CASE("a study's file keeps any text and NaN", "[tune]") {
     const temporary_directory folder;
     const std::string path = folder.file("a?mode=memory#'.db");
     std::optional<saved_study> running(std::in_place, tune::options(), path);
-    add_hostile_trials(**running, {-std::numeric_limits<double>::infinity()});
+    add_hostile_trials(**running, {-1e300});
     running->save();
     const std::vector<trial_record> expected = records(**running);
     running.reset();
@@ -70,8 +70,8 @@ TEST_CASE("a file that cannot be resumed is refused and left unchanged", "[tune]
     CHECK_THROWS_AS(tune::results::load(folder.file("absent")), tune::study_error);
 
     const std::string intact = read_file(path);
-    execute(folder.write("newer", intact), "PRAGMA user_version = 2");
-    refuses({}, folder.file("newer"), "format version 2");
+    execute(folder.write("newer", intact), "PRAGMA user_version = 3");
+    refuses({}, folder.file("newer"), "format version 3");
     for (const char* damage : {"DELETE FROM trials WHERE trial = 0", "DELETE FROM results", "DELETE FROM alternatives", "DELETE FROM study",
                                "UPDATE parameters SET value = 7", "UPDATE parameters SET low = 3", "UPDATE trials SET state = 'x'",
                                "UPDATE study SET id = '../..'", "UPDATE reports SET trial = -1 WHERE trial = 0"}) {

@@ -13,7 +13,7 @@ from pathlib import Path
 TRIALS, PEERS, PARAMETERS = 27, 3, 2
 DECISIONS = (1, 3, 9)
 TRIAL = int(Path.cwd().name.removeprefix("trial-"))
-STUDY = Path.cwd().parent.with_suffix("")
+STUDY = Path.cwd().parents[1].with_suffix("")
 
 
 def wait_for(count, rows):

@@ -94,7 +94,7 @@ task<double> climb(tune::trial& t, std::string_view mode) {
 }
 
 tune::results climb_on(covey::peer& self, tune::options how, std::string_view mode = "") {
-    how.quiet = true;
+    how.quiet = how.resume = true;
     return self.run(tune::run(how, fn<climb>, mode));
 }
 
@@ -144,7 +144,7 @@ TEST_CASE("each trial keeps its best and its last checkpoint, also when the stud
     const std::string path = folder.file("study");
     const tune::direction goal = GENERATE(tune::minimize, tune::maximize);
     for (const std::size_t trials : {4U, 8U})
-        peers[0].run(tune::run({.trials = trials, .objectives = goal, .study = path, .quiet = true}, fn<wander>));
+        peers[0].run(tune::run({.trials = trials, .objectives = goal, .study = path, .quiet = true, .resume = true}, fn<wander>));
     const tune::results found = tune::results::load(path);
     std::size_t files = 0;
     for (const trial_record& each : found.trials()) {
@@ -217,7 +217,7 @@ TEST_CASE("a finished grid continues after its space has grown", "[tune]") {
     const temporary_directory folder;
     const std::string path = folder.file("study");
     const std::vector<tune::configuration> known{{{"width", 2}, {"height", 2}}};
-    tune::options how{.sample = tune::grid(), .study = path, .quiet = true, .enqueue = &known};
+    tune::options how{.sample = tune::grid(), .study = path, .quiet = true, .enqueue = &known, .resume = true};
     const auto search = [&](std::int64_t widest, bool has_depth) { return peers[0].run(tune::run(how, fn<rectangle>, widest, has_depth)); };
     CHECK(search(2, false).trials().at(0).value() == 4);
     trainings = 0;
@@ -262,7 +262,6 @@ TEST_CASE("trials avoid the study's peer unless only that has their resources", 
 
     CHECK_THROWS_WITH(climb_on(self, {.gpus = 1000}), Contains("gpus"));
     CHECK_THROWS_WITH(climb_on(self, {.where = "zone"}), Contains("`where`"));
-    CHECK_THROWS_WITH(climb_on(self, {.trials = 0}), Contains("`trials`"));
     CHECK_THROWS_WITH(climb_on(self, {.ranks = 2}), Contains("team&"));
     CHECK_THROWS_WITH(climb_on(self, {.prune = tune::asha(1)}), Contains("asha()"));
     CHECK_THROWS_WITH(climb_on(self, {.report = "/nonexistent/report.html"}), Contains("cannot write the report"));
@@ -300,7 +299,11 @@ TEST_CASE("the frozen study with logarithmic integers opens and resumes", "[tune
         CHECK(each.find("width")->range == distribution{distribution::type::log_integer, 1, 2});
         CHECK(each.value() == static_cast<double>(each.integer("height") * each.integer("width")));
     }
-    const tune::options how{.sample = tune::grid(), .study = path, .quiet = true};
+    tune::options how{.sample = tune::grid(), .study = path, .quiet = true};
+    const std::string stored = read_file(path);
+    CHECK_THROWS_WITH(peers[0].run(tune::run(how, fn<rectangle>, 3, false)), Contains("already exists") && Contains("`resume`"));
+    CHECK((read_file(path) == stored));
+    how.resume = true;
     CHECK(peers[0].run(tune::run(how, fn<rectangle>, 3, false)).count(trial_state::complete) == 6);
 }
 

@@ -74,7 +74,7 @@ TEST_CASE("TPE works with hundreds of parameters and infinite values", "[tune]")
         for (int i = 0; i < 300; ++i) sum += ask("x" + std::to_string(i), real_range(-1e300, 1e300)) / 1e300;
         return sum > 10 ? std::numeric_limits<double>::infinity() : sum;
     });
-    CHECK(found.count(trial_state::complete) == 40);
+    CHECK(found.count(trial_state::complete) + found.count(trial_state::failed) == 40);
     CHECK(found.best().number >= 10);
 }
 

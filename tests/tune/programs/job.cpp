@@ -116,9 +116,9 @@ task<double> same_everywhere(tune::trial& t) {
 task<void> run_job(covey::peer& self) {
     const job in{self.args()[1], self.args()[2], getpid()};
     const std::string study = in.folder + "/study";
-    tune::options how{.trials = 16, .sample = tune::tpe(4), .study = study};
+    tune::options how{.trials = 16, .sample = tune::tpe(4), .study = study, .resume = true};
     if (in.scenario.starts_with("pbt")) {
-        how = {.trials = 6, .prune = tune::pbt({.interval = 2, .resample = 0}), .study = study};
+        how = {.trials = 6, .prune = tune::pbt({.interval = 2, .resample = 0}), .study = study, .resume = true};
         co_await tune::run(how, covey::fn<evolve>, in);
     } else if (in.scenario == "same") {
         how.concurrency = 1;

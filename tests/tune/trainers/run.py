@@ -1,4 +1,4 @@
-"""usage: run.py BIN_DIRECTORY lightning|transformers|sklearn|ranks
+"""usage: run.py BIN_DIRECTORY lightning|transformers|keras|sklearn|ranks
 
 Tunes one of the scripts here on three peers with its command in the manual, kills the study, resumes it, and loads the best checkpoint.
 The interpreter needs the packages of `tools/deps trainers`. `ranks` runs lightning_ranks.py instead, with the wheel of `tools/wheel`.
@@ -40,7 +40,7 @@ def kill_midway(command, study):
     """Kills the launcher, whose guard kills the job, when a trial has finished and a later one has begun."""
     with subprocess.Popen(command) as first:
         deadline = time.monotonic() + LIMIT_S
-        while not (finished_trials(study) and Path(f"{study}.trials/trial-3/output.log").exists()):
+        while not (finished_trials(study) and Path(f"{study}.trials/trial-3").exists()):
             assert first.poll() is None and time.monotonic() < deadline
             time.sleep(0.05)
         first.kill()
@@ -64,14 +64,19 @@ def check(name):
     before = finished_trials(study)
     assert 0 < len(before) < TRIALS
 
-    found = json.loads(subprocess.run(command, stdout=subprocess.PIPE, check=True, timeout=LIMIT_S).stdout)
+    found = json.loads(subprocess.run([command[0], "--resume", *command[1:]], stdout=subprocess.PIPE, check=True, timeout=LIMIT_S).stdout)
     assert len(found["trials"]) == TRIALS and all(each["state"] != "failed" and each["restarts"] == 0 for each in found["trials"])
     assert before.items() <= finished_trials(study).items()
     best = found["trials"][found["best"]]
     reported = best["values"][0]
     assert reported == found["checkpoint"]["value"]
-    loading = [sys.executable, f"{name}_script.py", "--load", f"{study}.trials/best"]
-    loaded = float(subprocess.run(loading, stdout=subprocess.PIPE, check=True, timeout=LIMIT_S).stdout.splitlines()[-1])
+    models = [f"{each['folder']}/model.keras" for each in found["trials"]] if name == "keras" else [f"{study}.trials/best"]
+    loading = [sys.executable, f"{name}_script.py", "--load", *models]
+    values = list(map(float, subprocess.run(loading, stdout=subprocess.PIPE, check=True, timeout=LIMIT_S).stdout.splitlines()[-1].split()))
+    loaded = min(values)
+    if name == "keras":
+        assert values.index(loaded) == found["best"]
+        assert all(math.isclose(own, each["values"][0], rel_tol=1e-5) for own, each in zip(values, found["trials"], strict=True))
     print(f"{name}: reported {reported}, loaded {loaded} from {os.readlink(f'{study}.trials/best')}; reports {best['reports']}")
     assert math.isclose(loaded, reported, rel_tol=1e-5)
 
@@ -86,6 +91,7 @@ def check_ranks():
 def main():
     os.environ["PATH"] = os.pathsep.join([os.path.abspath(sys.argv[1]), os.path.dirname(sys.executable), os.environ["PATH"]])
     os.environ.update(HF_HUB_DISABLE_TELEMETRY="1", HF_HUB_OFFLINE="1", DO_NOT_TRACK="1", AWS_EC2_METADATA_DISABLED="true")
+    os.environ["KERAS_BACKEND"] = "torch"
     with tempfile.TemporaryDirectory() as folder:
         os.chdir(folder)
         if sys.argv[2] == "ranks":
