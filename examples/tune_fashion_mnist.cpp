@@ -146,7 +146,8 @@ covey::task<void> search(const flags& given, std::string folder, std::string nam
 }
 
 covey::task<int> compare(covey::peer& self) {
-    const flags given(self.args(), {"--trials N", "--epochs N", "--images N", "--seed N", "--concurrency N", "--output FOLDER", "--resume N"});
+    const flags given(self.args(),
+                      {"--trials N", "--epochs N", "--images N", "--seed N", "--concurrency N", "--output FOLDER", "--resume N"});
     if (!given.are_valid()) co_return 2;
     const std::string folder(given.text("--output").empty() ? "tune-run" : given.text("--output"));
     std::filesystem::create_directories(folder);

@@ -24,8 +24,11 @@ covey::task<int> search(covey::peer& self) {
                               .metric("val_loss")  // it prints "epoch 3: loss=0.41 val_loss=0.45"
                               .step("epoch")
                               .checkpoints("model-{step}.json");
-    const tune::options options{
-        .trials = given.number("--trials", 27), .prune = tune::asha(3), .use_main = true, .study = given.text("--study"), .resume = given.number("--resume", 0) != 0};
+    const tune::options options{.trials = given.number("--trials", 27),
+                                .prune = tune::asha(3),
+                                .use_main = true,
+                                .study = given.text("--study"),
+                                .resume = given.number("--resume", 0) != 0};
     const tune::results found = co_await tune::run(options, training);
     // [/program]
 

@@ -245,8 +245,8 @@ def test_a_study_ends_with_its_script_and_resumes(number):
 
 def test_the_words_of_the_command_are_not_options():
     words = "--trials=9", "[a,b]", "--", "", "-h"
-    for separator in ([], ["--"]):
-        found = study("--trials=1", "--minimize", "loss", *separator, "sh", "-c", 'printf "%s|" "$@" > given; echo loss 1', "sh", *words)
+    for separator in ("--quiet", "--"):
+        found = study("--trials=1", "--minimize", "loss", separator, "sh", "-c", 'printf "%s|" "$@" > given; echo loss 1', "sh", *words)
         assert [Path(each["folder"], "given").read_text() for each in found["trials"]] == ["|".join(words) + "|"]
 
 

@@ -1,6 +1,7 @@
 """What a trial can read, where its files land, and what becomes of them."""
 
 import os
+import runpy
 import sys
 from pathlib import Path
 
@@ -40,7 +41,7 @@ TRAIN = """
         assert not glob.glob("out/*.pt") and not os.path.exists("log.csv") and len(os.listdir("many")) == 600
         with open("notes.txt", "a") as notes, open("linked/seen", "a") as seen:
             notes.write(f" {x}"), seen.write(f" {x}")
-        os.remove("conf/old")
+        os.remove("conf/old"), os.remove("many/7")
         pathlib.Path("out/model.pt").write_text(pathlib.Path("out/settings").read_text())
         return x + int(pathlib.Path("conf/deep/offset").read_text())
 
@@ -64,9 +65,8 @@ def test_a_trial_reads_the_working_directory_and_writes_only_to_its_folder(kind)
         done = command("--param=x=choice:2,1", "--checkpoints=out/*.pt", "--metrics-file=log.csv", sys.executable, "train.py", "{x}")
         assert "loss 11\n" in done.stdout and Path("log.csv").read_text() == "loss\n0\n"
     else:
-        function = {"__name__": "trained"}
-        exec(Path("train.py").read_text(), function)
-        assert grid(function["fit"], 2, 1, study="s.db", checkpoints="out/*.pt", reuse_process=kind == "reused").best.value == 11
+        fit = runpy.run_path("train.py")["fit"]
+        assert grid(fit, 2, 1, study="s.db", checkpoints="out/*.pt", reuse_process=kind == "reused").best.value == 11
     assert {name: Path(name).read_text() for name in given} == given
     own = files_in("s.db.trials/trial-1")
     assert own.pop("log.csv", "loss\n11\n") == "loss\n11\n"
@@ -78,6 +78,15 @@ def test_a_change_of_a_file_that_is_too_big_to_copy_stops_the_study():
     os.truncate("big", 300 << 20)
     assert "loss 314572800\n" in command("sh", "-c", "echo loss $(stat -Lc %s big)").stdout
     assert "shares big with all trials" in command("--study=t.db", "sh", "-c", "echo loss 1 | tee -a big", code=1).stderr
+
+
+def test_a_new_file_in_a_folder_that_is_too_big_to_copy_stops_the_study():
+    os.mkdir("images")
+    for each in range(4001):
+        Path("images", str(each)).touch()
+    words = "sh", "-c", "cat images/7 && echo loss 1 | tee images/cache-{trial}"
+    assert "shares images with all trials" in command(*words, code=1).stderr
+    assert "loss 1\n" in command("--resume", "--input=images", *words).stdout
 
 
 def test_an_input_is_shared():

@@ -83,12 +83,12 @@ def test_a_function_gets_sent_modules_and_only_the_variables_that_were_passed(ho
     text = f"""
         import os, model
         from covey import tune
-        os.environ["ASSIGNED"] = "1"
         fit = eval("lambda x: model.loss() + int(os.getenv('IN_FUNCTION', 0)) + int(os.getenv('PASSED'))")
         print(tune.run(fit, dict(x=tune.flag()), trials=1, address={host("a")[1]!r}, working_dir=".", env=dict(PASSED=20)).best.value)
     """
-    done = script(text, IN_MODULE="1", IN_FUNCTION="2", PASSED="4", UNUSED="8")
-    assert done.stdout == "120.0\n"
+    assert script(text, PASSED="4", UNUSED="8").stdout == "120.0\n"
+    for name in ("IN_MODULE", "IN_FUNCTION"):
+        assert f"variable {name}, whose value only the script has" in script(text, code=1, **{name: "1"}).stderr
 
 
 def test_a_copy_counts_for_its_own_study_only(host):

@@ -21,8 +21,8 @@ def test_an_existing_study_is_refused_and_left_unchanged():
     write("t.sh", "echo loss=3 mae=4")
     assert "--accept-changes" in command("--resume", "sh", "t.sh", code=1).stderr
     assert Path("s.db").read_bytes() == before
-    for flags in (["--accept-changes"], []):
-        assert "loss 1\n" in command("--resume", *flags, "sh", "t.sh").stdout
+    for consent in ("--accept-changes", "--quiet"):
+        assert "loss 1\n" in command("--resume", consent, "sh", "t.sh").stdout
     assert "mae 1\n" in run(TUNE, "--study=s.db", "--resume", "--same-metrics", "--trials=1", "--minimize=mae", "sh", "t.sh").stdout
 
 

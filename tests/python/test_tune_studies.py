@@ -166,8 +166,8 @@ def test_the_frozen_study_with_records_inside_its_folders_continues_there():
 def test_the_frozen_study_of_format_2_opens_whole_and_is_resumed_by_its_job():
     shutil.copytree(SAMPLES / "v2", ".", symlinks=True, dirs_exist_ok=True)
     found = tune.load("study.db")
-    assert [(each.state, each.parameters, each.value) for each in found.trials] == [("complete", {"x": 0}, 1), ("pruned", {"x": 0.5}, 2)]
-    assert Path(found.checkpoint).read_text() == "0.0\n"
+    assert [(each.state, each.parameters, each.value) for each in found.trials] == [("complete", {"x": 0}, 2), ("pruned", {"x": 0.5}, 1)]
+    assert Path(found.checkpoint).read_text() == "0.5\n"
     flags = ["--study=study.db", "--sample=grid", "--param=x=uniform:0:0.5:0.5", "--minimize=loss", "--step=epoch"]
     job = {"COVEY_JOB_ID": "search", "COVEY_JOB_INSTANCE": "7", "COVEY_JOB_TOKEN": "2"}
     assert len(study(*flags, "--checkpoints=model-{step}", "sh", "train.sh", "{x}", "{trial}", **job)["trials"]) == 2

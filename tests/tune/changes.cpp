@@ -67,7 +67,8 @@ distribution random_range(covey::random_source& random, bool has_reals) {
     const std::uint64_t which = random.below(has_reals ? 4 : 3);
     if (which < 2) return {which == 0 ? kind::integer : kind::log_integer, low, low + width};
     if (which == 3 && random.chance(0.5)) return {kind::log_uniform, std::pow(10, -low), std::pow(10, 1 + width - low)};
-    if (which == 3 && random.chance(0.5)) return {kind::uniform, low, low + 0.2 * width, {}, 0.1 * static_cast<double>(1 + random.below(2))};
+    if (which == 3 && random.chance(0.5))
+        return {kind::uniform, low, low + 0.2 * width, {}, 0.1 * static_cast<double>(1 + random.below(2))};
     if (which == 3) return real_range(low, low + 1 + width);
     std::vector<tune::alternative> offered{{"1", true, 1}, {"2", true, 2}, {"3", true, 3}, {"x"}};
     random.shuffle(std::span(offered));

@@ -140,7 +140,8 @@ TEST_CASE("the best checkpoint of a command is kept, whether it saves or prints 
     const std::string both = GENERATE(false, true) ? save + print : print + save;
     const auto what = shell("i=0; for loss in 5 nan 1 4 3 2; do i=$((i + 1)); test -e seen-$i && continue; touch seen-$i;" + both +
                             "test $i != 4 || exit 1; done");
-    const tune::results found = on.run({.trials = 1, .retry_failed = 1}, what.step("epoch").checkpoints("out/at-{step}").keep_checkpoints(2));
+    const tune::results found =
+        on.run({.trials = 1, .retry_failed = 1}, what.step("epoch").checkpoints("out/at-{step}").keep_checkpoints(2));
     CHECK(summary(found.trials().at(0)) == "complete value 2 1:5 2:nan 3:1 4:4 5:3 6:2");
     CHECK(read_file(on.record(0, ".best/state")) == "3\n");
     CHECK((count_files(on.file(0, "out")) == 2 && fs::exists(on.file(0, "out/at-06"))));
@@ -206,7 +207,8 @@ TEST_CASE("outputs that trials share are refused in an input", "[tune]") {
 
 TEST_CASE("a choice among real numbers reaches a command as one", "[tune]") {
     bench on;
-    const tune::results found = on.run({.trials = 1}, shell("echo {x} {n} {y} loss 1").choice("x", 1.0).choice("n", 1).uniform("y", 2, 3, 5));
+    const tune::results found =
+        on.run({.trials = 1}, shell("echo {x} {n} {y} loss 1").choice("x", 1.0).choice("n", 1).uniform("y", 2, 3, 5));
     CHECK(read_file(found.best().folder + ".log") == "1.0 1 2.0 loss 1\n");
 }
 

@@ -93,7 +93,8 @@ TEST_CASE("damaged files give whole records, and valid steps", "[tune]") {
         for (const std::vector<metric_record>& records :
              {read_json_records(text, names), read_csv_records(text, names, random.below(2) == 0), read_event_records(in, names)}) {
             const auto is_whole = [](const metric_record& each) {
-                return each.values.size() == 2 && (each.has_values() || each.blanks.any() || !each.unreadable.empty()) && each.is_same(each);
+                return each.values.size() == 2 && (each.has_values() || each.blanks.any() || !each.unreadable.empty()) &&
+                       each.is_same(each);
             };
             REQUIRE(std::all_of(records.begin(), records.end(), is_whole));
             metric_reader reader(names.metrics, names.step);

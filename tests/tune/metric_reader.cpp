@@ -48,8 +48,8 @@ TEST_CASE("reports do not depend on how the output is cut into pieces", "[tune]"
 }
 
 TEST_CASE("a number that goes on in another way is refused", "[tune]") {
-    for (const char* number : {"1,234.5", "0,25", "1.234,5", "1.234.567", "1_000", "1'000", "1.2k", "1:30", "1h30m", "0x1f", "1.5D-03", "1e999",
-                               "2\u00d710^3", "900ms", "5-fold", "2/10"})
+    for (const char* number : {"1,234.5", "0,25", "1.234,5", "1.234.567", "1_000", "1'000", "1.2k", "1:30", "1h30m", "0x1f", "1.5D-03",
+                               "1e999", "2\u00d710^3", "900ms", "5-fold", "2/10"})
         CHECK_THAT(read_all(std::string("loss ") + number), Catch::StartsWith("printed \"") && Contains("`pattern`"));
     CHECK_THAT(read_all("step 1,000 loss 1", "step"), Contains("printed \"1,000\""));
 }

@@ -258,7 +258,8 @@ std::vector<std::string> arguments::words() const {
 std::string help_text() {
     CLI::App line;
     describe_options(line);
-    return line.help() + R"(A RANGE is uniform:LOW:HIGH[:STEP], log_uniform:LOW:HIGH, integer:LOW:HIGH, log_integer:LOW:HIGH, choice:A,B,... or flag:ON[,OFF].
+    return line.help() +
+           R"(A RANGE is uniform:LOW:HIGH[:STEP], log_uniform:LOW:HIGH, integer:LOW:HIGH, log_integer:LOW:HIGH, choice:A,B,... or flag:ON[,OFF].
 Each trial runs in its own folder, with copies of this directory's files. {trial}, {seed}, {folder} and {origin}, which is this
 directory, are replaced too.
 

@@ -140,7 +140,9 @@ covey::task<int> run_main(covey::peer& self) {
     } catch (const std::exception& e) {
         co_return refuse(e.what(), given.has("json"), failed);
     } catch (const covey::stopped&) {
-        const char* const advice = given.has("study") ? given.has("dialog") ? "call it with resume=True to continue" : "add --resume to the command to continue" : "without --study, it cannot be resumed";
+        const char* const advice =
+            given.has("study") ? given.has("dialog") ? "call it with resume=True to continue" : "add --resume to the command to continue"
+                               : "without --study, it cannot be resumed";
         co_return refuse(std::string("the study was stopped; ") + advice, given.has("json"), failed);
     }
 }
@@ -151,9 +153,9 @@ int run_with_peerd(arguments given) {
     std::vector<std::string> words{std::filesystem::exists(beside) ? beside.string() : "peerd", "run"};
     for (std::string& each : given.launch_words()) words.push_back(std::move(each));
     if (given.has("address") && !given.has("dialog")) warn_of_unsent_variables(given);
-    if (given.has("address") && (given.has("working-dir") || given.has("files")))
-        words.insert(words.end(),
-                     {"--env", std::string(covey::tune::detail::sent_files_variable) + "=1"});
+    const bool sends_files = given.has("working-dir") || given.has("files");
+    if (given.has("address"))
+        words.insert(words.end(), {"--env", std::string(covey::tune::detail::sent_files_variable) + (sends_files ? "=1" : "=0")});
     words.push_back(self.string());
     given.options.push_back({"launched", {}});
     for (std::string& each : given.words()) words.push_back(std::move(each));

@@ -36,14 +36,10 @@ json trial_json(const trial_record& trial) {
     for (const covey::tune::parameter& each : trial.parameters) parameters[each.name] = value_json(each);
     for (const double each : trial.values) values.push_back(number_json(each));
     for (const covey::tune::measurement& each : trial.reports) reports.push_back(json::array({each.step, number_json(each.value)}));
-    return {{"number", trial.number},
-            {"state", std::string(to_string(trial.state))},
-            {"parameters", parameters},
-            {"values", values},
-            {"reports", reports},
-            {"error", trial.error},
-            {"restarts", trial.restarts},
-            {"seconds", trial.seconds},
+    return {{"number", trial.number},     {"state", std::string(to_string(trial.state))},
+            {"parameters", parameters},   {"values", values},
+            {"reports", reports},         {"error", trial.error},
+            {"restarts", trial.restarts}, {"seconds", trial.seconds},
             {"folder", trial.folder}};
 }
 
@@ -85,7 +81,8 @@ std::string summary_text(const study_files& study, const covey::tune::results& f
     }
     if (metrics.size() == 1 && study.winners.contains(winner.number)) {
         const best_checkpoint& best = study.winners.at(winner.number);
-        const std::string place = study.link.empty() ? shown(best.path) : study.link + " -> " + std::filesystem::read_symlink(study.link).string();
+        const std::string place =
+            study.link.empty() ? shown(best.path) : study.link + " -> " + std::filesystem::read_symlink(study.link).string();
         text += "checkpoint: " + place + ", " + metrics.front() + " " + format_number(best.value) + "\n";
     } else if (study.has_checkpoints && metrics.size() == 1) {
         text += "checkpoint: none is known to be the best, or its host is not in this run\n";

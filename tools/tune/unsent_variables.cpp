@@ -53,7 +53,8 @@ void warn_of_unsent_variables(const arguments& given) {
             list.append(list.empty() ? "" : ", ").append(each);
     }
     if (list.empty()) return;
-    std::fprintf(stderr, "covey-tune: trials on other hosts do not get these environment variables: %s; to send one, pass --env NAME=VALUE\n",
+    std::fprintf(stderr,
+                 "covey-tune: trials on other hosts do not get these environment variables: %s; to send one, pass --env NAME=VALUE\n",
                  list.c_str());
 }
 

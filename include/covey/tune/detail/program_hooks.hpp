@@ -7,7 +7,7 @@
 
 namespace covey::tune::detail {
 
-/// A peer that has this variable runs in the files that were sent with its job.
+/// In a job that covey-tune has launched, this is "1" if the user has chosen files to send, and otherwise "0".
 inline constexpr const char* sent_files_variable = "_COVEY_TUNE_SENT";
 
 /// Gets each trial that ends with values. It is called on any thread, and must not block.

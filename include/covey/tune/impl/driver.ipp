@@ -178,8 +178,8 @@ private:
             m_shared->fail(std::make_exception_ptr(error(errc::timed_out, "tune::run: the caller's deadline has passed")));
         if (thrown != nullptr && is_storage_outage(thrown)) m_shared->fail(thrown);
         if (thrown == nullptr && how.kind == outcome::type::interrupted)
-            m_shared->fail(
-                std::make_exception_ptr(study_error("tune::run: trial " + std::to_string(attempt.trial) + " has stopped the study: " + how.error)));
+            m_shared->fail(std::make_exception_ptr(
+                study_error("tune::run: trial " + std::to_string(attempt.trial) + " has stopped the study: " + how.error)));
         const bool is_ending = here.stop.stop_requested() || m_shared->has_failed();
         if (has_begun) m_last_progress = now;
         if (has_begun) m_maybe_blocked = m_watchdog && thrown != nullptr && has_code(thrown, {errc::timed_out}) ? attempt.trial : no_trial;

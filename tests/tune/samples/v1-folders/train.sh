@@ -1,3 +1,4 @@
+#!/bin/sh
 # Release 0.6 (commit 3a45aff6) was stopped in the second trial of this script, with HOLD set.
 for epoch in 1 2; do
     [ -e "model-$epoch" ] && continue

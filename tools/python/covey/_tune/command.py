@@ -9,6 +9,7 @@ import sys
 from collections.abc import Callable, Mapping, Sequence
 from typing import IO, Any
 
+from .. import _environment
 from .._launch import inherited_environment
 from . import preloading, reporting, script, search_path
 from .choices import Choices
@@ -104,6 +105,13 @@ def _read_study(document: Mapping[str, Any], choices: Choices) -> Study:
     return Study(document["metrics"], trials, best, front, checkpoint, document["importance"])
 
 
+def _withheld_variables(options: Mapping[str, Any]) -> _environment.Variables:
+    """On a cluster, a trial raises as a task does if it reads a variable that only the script has."""
+    passed = {each.split("=")[1] for each in _flags({"env": options.get("env")})}
+    withheld = _environment._withheld() if options.get("address") else {}
+    return _environment.Variables(withheld={name: each for name, each in withheld.items() if name not in passed})
+
+
 def run_study(
     function: Callable[..., Any],
     space: Mapping[str, Range],
@@ -127,6 +135,7 @@ def run_study(
     plan = Plan(
         function=script.dump(function, space),
         arguments=[] if "ipykernel" in sys.modules else [str(each) for each in sys.argv[1:]],  # a kernel's are not the user's
+        variables=_withheld_variables(options),
         search_path=search_path.of_script(),
         metrics=[name for names in goals.values() for name in names],
         selection=[each.partition("=")[2] for each in _flags({"select": options.get("select")})],

@@ -9,8 +9,8 @@ import warnings
 from typing import Any
 
 
-def _first_line(node: ast.AST) -> int:
-    return min(each.lineno for each in [node, *getattr(node, "decorator_list", [])])  # type: ignore[union-attr]
+def _first_line(node: ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda) -> int:
+    return node.lineno if isinstance(node, ast.Lambda) or not node.decorator_list else node.decorator_list[0].lineno
 
 
 def _syntax_of(definition: Any) -> list[ast.AST]:

@@ -19,7 +19,7 @@ import threading
 from collections.abc import Mapping
 from typing import Any, NamedTuple, NoReturn
 
-from .. import _devices, _libraries
+from .. import _devices, _environment, _libraries
 from . import preloading, script
 from .ending import QuickExit
 from .numbering import Numbering
@@ -39,6 +39,7 @@ class Plan(NamedTuple):
 
     function: bytes  # from script.dump
     arguments: list[str]  # of the script
+    variables: _environment.Variables
     search_path: SearchPath
     metrics: list[str]
     selection: list[str]
@@ -231,6 +232,8 @@ def serve() -> None:
     arguments = sys.argv[1:]
     sys.argv[1:] = plan.arguments
     _libraries.watch_imports()
+    _environment.note_start(None, ())
+    _environment.apply(plan.variables)
     _adopt_orphans()
     ending = QuickExit()
     _preload(plan.named_modules, plan.found_modules or [], ending)

@@ -106,7 +106,8 @@ private:
         std::string values;
         for (const parameter& each : m_spec.space) values.append(each.name).append(" = ").append(each.text()).append("\n");
         // A command that continued would give only some of the values to combine.
-        return {m_plan.study_id, m_trial.number(), std::move(values), m_plan.version, m_what.run, m_spec.rules.combine == combination::none};
+        return {m_plan.study_id, m_trial.number(), std::move(values),
+                m_plan.version,  m_what.run,       m_spec.rules.combine == combination::none};
     }
 
     task<void> prepare() {
@@ -302,7 +303,7 @@ private:
         const std::string changed = co_await shield(blocking(check_originals));
         if (!changed.empty()) {
             stop_study("shares " + changed + " with all trials, because that is too big to copy, and it has changed meanwhile. If the " +
-                       "command writes it, move it away, or name it in `checkpoints`");
+                       "trial writes it, move it away or name it in `checkpoints`; if trials may share it, name it as an `input`");
         }
         if (m_copy_time > 200ms && m_copy_time > (clock::now() - m_start) / 2)
             m_warnings.insert("trials spend much of their time on copies of the working directory; name what they only read as an `input`");
@@ -372,7 +373,8 @@ private:
 
     /// Only the last value is in doubt, so this does not concern a result that was chosen as the best.
     void refuse_blanks() const {
-        const bool takes_best = m_spec.rules.result == result_step::best || (m_spec.takes_best_checkpoint && has_step_marker(m_spec.checkpoints));
+        const bool takes_best =
+            m_spec.rules.result == result_step::best || (m_spec.takes_best_checkpoint && has_step_marker(m_spec.checkpoints));
         for (std::size_t i = 0; i < m_spec.metrics.size(); ++i) {
             if ((takes_best && m_spec.rules.combine == combination::none) || !m_reader.has_diverged(i)) continue;
             fail("left \"" + m_spec.metrics[i] + "\" empty in " + m_spec.metrics_file +

@@ -12,7 +12,8 @@ namespace covey::tune::detail {
 namespace {
 
 /// Returns true if some checkpoints lack a step while some steps lack a checkpoint, as when their numbers are off by one.
-bool contradicts(const attempt_losses& steps, const std::set<std::int64_t>& saved, const std::set<std::int64_t>& all_saved, bool has_ended) {
+bool contradicts(const attempt_losses& steps, const std::set<std::int64_t>& saved, const std::set<std::int64_t>& all_saved,
+                 bool has_ended) {
     const auto unvalued = std::find_if(saved.begin(), saved.end(), [&steps](std::int64_t each) { return !steps.contains(each); });
     if (unvalued == saved.end() || steps.empty() || steps.rbegin()->first == *saved.rbegin()) return false;
     const auto unsaved = std::find_if(steps.begin(), steps.end(), [&](const auto& each) { return !all_saved.contains(each.first); });

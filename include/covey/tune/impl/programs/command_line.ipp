@@ -23,11 +23,26 @@ bool has_file(const fs::path& folder, const fs::path& name) {
     return fs::exists(folder / name, ignored);
 }
 
-/// A job that covey-tune has not launched lacks the variable, and has its files in the daemon's `workspaces/NAME/work`.
+/// A daemon puts the files that were sent with a job into `workspaces/NAME/work`.
 bool has_sent_files(const fs::path& here) {
     std::error_code ignored;
-    return std::getenv(sent_files_variable) != nullptr ||
-           (here.filename() == "work" && here.parent_path().parent_path().filename() == "workspaces" && !fs::is_empty(here, ignored));
+    return here.filename() == "work" && here.parent_path().parent_path().filename() == "workspaces" && !fs::is_empty(here, ignored);
+}
+
+/// Returns the directory that stands for the origin on a host that does not share it, or nothing.
+std::string stand_in_for(const program_plan& plan) {
+    std::error_code ignored;
+    std::string here = fs::current_path(ignored).string();
+    const char* const sent = std::getenv(sent_files_variable);
+    if (sent != nullptr ? std::string_view(sent) == "1" : has_sent_files(here)) return here;
+    const std::uint64_t own = hash_sources(plan.origin, plan.spec);
+    if (plan.sources != 0 && own == plan.sources) return plan.origin;
+    if (plan.sources != 0 && hash_sources(here, plan.spec) == plan.sources) return here;
+    if (plan.has_script || (plan.copies_files && own != 0)) {
+        throw study_error("its host does not have the scripts and settings of " + plan.origin +
+                          " as they are here. Send them with --working-dir, or those that trials need with --files");
+    }
+    return has_sent_files(here) ? here : "";
 }
 
 constexpr std::string_view origin_mark = "{origin}/";
@@ -127,21 +142,11 @@ std::string origin_identity(const program_plan& plan) {
 }
 
 std::vector<std::string> locate_origin(program_plan& plan) {
-    std::error_code ignored;
-    const std::string here = fs::current_path(ignored).string(), original = plan.origin;
+    const std::string original = plan.origin;
     if (!plan.origin_identity.empty() && plan.origin_identity != origin_identity(plan)) {
-        if (has_sent_files(here)) {
-            plan.origin = here;
-        } else if (const std::uint64_t own = hash_sources(original, plan.spec); own == 0 || own != plan.sources) {
-            if (plan.sources != 0 && hash_sources(here, plan.spec) == plan.sources) {
-                plan.origin = here;  // a worker that was started by hand in its own checkout
-            } else if (plan.has_script || (plan.copies_files && own != 0)) {
-                throw study_error("its host does not have the scripts of " + original +
-                                  " as they are here. Send them with --working-dir, or update the host's copy");
-            } else {
-                plan.copies_files = false;
-            }
-        }
+        const std::string found = stand_in_for(plan);
+        plan.copies_files = plan.copies_files && !found.empty();
+        if (!found.empty()) plan.origin = found;
     }
     const search_path roots{plan.origin, original};
     std::vector<std::string> inputs;

@@ -167,7 +167,8 @@ run_description description_of(const options& how, const program& what, const pr
                         .accepts_metrics = context.accepts_metrics,
                         .preamble = context.preamble};
     std::error_code failure;
-    const fs::path relative = how.study.empty() ? "" : fs::relative(plan.spec.folder, fs::absolute(std::string(how.study)).parent_path(), failure);
+    const fs::path relative =
+        how.study.empty() ? "" : fs::relative(plan.spec.folder, fs::absolute(std::string(how.study)).parent_path(), failure);
     if (!relative.empty()) run.folders.insert(run.folders.begin(), relative.string());  // the project may move
     return run;
 }

@@ -82,8 +82,9 @@ private:
             const bool may_be_cut = own.empty() || best->step == own.rbegin()->first || m_folder.is_newer_than_values(model);
             if (!m_ending.was_stopped || !may_be_cut) result = as_loss(best->value, m_goal);
         } else if (best && result && m_is_open && m_spec.rules.result == result_step::unstated && as_loss(*result, m_goal) != best->value) {
-            return {.problem = "saved one model, and its best step is not its last. Set `result` to best if it saves only improvements, "
-                               "and to last if it saves the final model; or put {step} into `checkpoints`"};
+            return {.problem =
+                        "saved one model, and its best step is not its last. Set `result` to best if it saves only improvements, "
+                        "and to last if it saves the final model; or put {step} into `checkpoints`"};
         }
         if (result) write_saved_model(m_folder.path(), {model.path, *result, result});
         return {result};

@@ -11,8 +11,8 @@ struct working_file {
     enum class form : std::uint8_t {
         directory,
         copy,
-        link,     ///< a store of tools or of studies, or a folder beyond the limits
-        too_big,  ///< a file beyond the limits, which is linked too
+        link,     ///< a store of tools or of studies, or a small folder beyond the limits
+        too_big,  ///< a file or a large folder beyond the limits, which is linked and watched
     };
     std::filesystem::path path;  ///< relative
     form kind = form::link;
@@ -31,7 +31,7 @@ class working_copy {
 public:
     /// Adds what the folder lacks. Throws std::system_error.
     void add(const std::filesystem::path& origin, const std::filesystem::path& folder, const program_spec& spec);
-    /// Returns a file that was too big to copy and has changed since, or nothing.
+    /// Returns a file or folder that was too big to copy and has changed since, or nothing.
     std::string find_changed_original() const;
     /// Removes all that the trial has left as it was.
     void remove() noexcept;

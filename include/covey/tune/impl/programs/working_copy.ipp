@@ -20,12 +20,17 @@ namespace fs = std::filesystem;
 using form = working_file::form;
 
 /// These bound the time that each trial spends on copies.
-constexpr std::size_t max_entries = 2000, max_folder_entries = 500;
+constexpr std::size_t max_entries = 4000, small_folder = 500;
 constexpr std::uintmax_t max_copied_bytes = std::uintmax_t{256} << 20;
 
 bool is_there(const fs::path& path) {
     std::error_code ignored;
     return fs::exists(fs::symlink_status(path, ignored));
+}
+
+working_file stamped(const fs::path& folder, const fs::path& path, form kind) {
+    std::error_code ignored;
+    return {path, kind, fs::file_size(folder / path, ignored), fs::last_write_time(folder / path, ignored)};
 }
 
 bool is_unchanged(const fs::path& path, const working_file& file) {
@@ -37,7 +42,8 @@ bool is_unchanged(const fs::path& path, const working_file& file) {
 /// also release the locks that this process has on it.
 bool is_store(const fs::path& path, bool is_folder) {
     const std::string name = path.filename().string();
-    if (!is_folder) return is_there(path.string().substr(0, path.string().size() - (name.ends_with("-wal") || name.ends_with("-shm") ? 4 : 0)) + "-lock");
+    const std::size_t suffix = name.ends_with("-wal") || name.ends_with("-shm") ? 4 : 0;
+    if (!is_folder) return is_there(path.parent_path() / (name.substr(0, name.size() - suffix) + "-lock"));
     std::error_code ignored;
     return name == ".git" || name == "__pycache__" || name == "node_modules" || name.ends_with(".trials") ||
            is_there(path / "pyvenv.cfg") || is_there(path / "conda-meta") || is_there(path / "trial-0") ||
@@ -51,17 +57,12 @@ public:
     /// Takes shallow and small folders first, because those are where programs write.
     std::vector<working_file> run() && {
         add_entries({}, names_in({}, SIZE_MAX));
-        while (!m_unopened.empty()) {
-            std::vector<std::pair<std::vector<fs::path>, std::size_t>> level;
-            for (const std::size_t each : std::exchange(m_unopened, {})) {
-                const bool is_needed = relation_of(m_files[each].path) == path_match::ancestor;
-                std::vector<fs::path> names = names_in(m_files[each].path, is_needed ? SIZE_MAX : room() + 1);
-                if (is_needed) open(each, names);
-                if (!is_needed && names.size() <= room()) level.emplace_back(std::move(names), each);
-            }
-            std::stable_sort(level.begin(), level.end(), [](const auto& a, const auto& b) { return a.first.size() < b.first.size(); });
-            for (const auto& each : level) {
-                if (each.first.size() <= room()) open(each.second, each.first);
+        open_small_folders();
+        while (!m_large.empty()) {
+            for (const std::size_t each : std::exchange(m_large, {})) {
+                const std::vector<fs::path> names = names_in(m_files[each].path, room() + 1);
+                if (names.size() <= room()) open(each, names);
+                open_small_folders();
             }
         }
         limit_copies();
@@ -69,7 +70,29 @@ public:
     }
 
 private:
-    std::size_t room() const noexcept { return std::min(max_folder_entries, max_entries - std::min(max_entries, m_files.size())); }
+    std::size_t room() const noexcept { return max_entries - std::min(max_entries, m_files.size()); }
+
+    void open_small_folders() {
+        while (!m_unopened.empty()) {
+            std::vector<std::pair<std::vector<fs::path>, std::size_t>> level;
+            for (const std::size_t each : std::exchange(m_unopened, {})) {
+                const bool is_needed = relation_of(m_files[each].path) == path_match::ancestor;
+                std::vector<fs::path> names = names_in(m_files[each].path, is_needed ? SIZE_MAX : std::min(room(), small_folder) + 1);
+                if (is_needed) {
+                    open(each, names);
+                } else if (names.size() > small_folder) {
+                    m_files[each] = stamped(m_origin, m_files[each].path, form::too_big);
+                    m_large.push_back(each);
+                } else if (names.size() <= room()) {
+                    level.emplace_back(std::move(names), each);
+                }
+            }
+            std::stable_sort(level.begin(), level.end(), [](const auto& a, const auto& b) { return a.first.size() < b.first.size(); });
+            for (const auto& each : level) {
+                if (each.first.size() <= room()) open(each.second, each.first);
+            }
+        }
+    }
 
     path_match relation_of(const fs::path& path) const {
         path_match found = std::max(match_path(m_spec.checkpoints, path), match_path(m_spec.metrics_file, path));
@@ -105,7 +128,7 @@ private:
                 if (fs::equivalent(original, m_spec.folder, ignored)) continue;
                 if (!is_store(original, true) && ::access(original.c_str(), R_OK | X_OK) == 0) m_unopened.push_back(m_files.size());
             } else if (fs::is_regular_file(status) && !is_store(original, false) && ::access(original.c_str(), R_OK) == 0) {
-                file = {file.path, form::copy, fs::file_size(original, ignored), fs::last_write_time(original, ignored)};
+                file = stamped(m_origin, file.path, form::copy);
             }
             m_files.push_back(std::move(file));
         }
@@ -128,6 +151,7 @@ private:
     const program_spec& m_spec;
     std::vector<working_file> m_files;
     std::vector<std::size_t> m_unopened;  // the folders of the next level
+    std::vector<std::size_t> m_large;
 };
 
 }  // namespace
@@ -157,6 +181,8 @@ std::uint64_t hash_sources(const fs::path& origin, const program_spec& spec) {
 void working_copy::add(const fs::path& origin, const fs::path& folder, const program_spec& spec) {
     m_origin = origin;
     m_folder = fs::canonical(folder);
+    const fs::path partial = beside(m_folder, ".partial");  // a kill must not leave half a file in the folder
+    fs::remove(partial);
     for (working_file& each : list_working_files(origin, spec)) {
         const fs::path original = origin / each.path, own = m_folder / each.path;
         std::error_code failure;
@@ -171,14 +197,13 @@ void working_copy::add(const fs::path& origin, const fs::path& folder, const pro
         } else if (each.kind != form::copy) {
             fs::create_symlink(original, own);
         } else {
-            const fs::path partial = beside(folder, ".partial");  // a kill must not leave half a file
-            fs::copy_file(original, partial, fs::copy_options::overwrite_existing, failure);
+            fs::copy_file(original, partial, failure);
             if (failure && !is_there(original)) continue;
-            if (failure) throw fs::filesystem_error("cannot copy a file for the trial; name what trials only read as an `input`", original, failure);
+            if (failure)
+                throw fs::filesystem_error("cannot copy a file for the trial; name what trials only read as an `input`", original, failure);
             fs::last_write_time(partial, each.time);
-            each.time = fs::last_write_time(partial);
-            each.size = fs::file_size(partial);
             fs::rename(partial, own);
+            each = stamped(m_folder, each.path, form::copy);
         }
         m_added.push_back(std::move(each));
     }

@@ -294,7 +294,8 @@ void write_history(sqlite::connection& file, const provenance& history) {
 }  // namespace
 
 struct database::state {
-    state(const std::string& path, stored_study& contents, const objection& objects) : lock(path), file(open_study(path, contents, objects)) {}
+    state(const std::string& path, stored_study& contents, const objection& objects)
+        : lock(path), file(open_study(path, contents, objects)) {}
 
     void write(const stored_trial& changed) {
         const trial_record& record = changed.record;
@@ -336,7 +337,8 @@ struct database::state {
     sqlite::statement put_alternative{file, "INSERT INTO alternatives VALUES (?, ?, ?, ?, ?)"};
 };
 
-database::database(const std::string& path, stored_study& contents, const objection& objects) : m_state(std::make_unique<state>(path, contents, objects)) {}
+database::database(const std::string& path, stored_study& contents, const objection& objects)
+    : m_state(std::make_unique<state>(path, contents, objects)) {}
 
 database::~database() = default;
 

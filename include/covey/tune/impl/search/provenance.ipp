@@ -124,7 +124,8 @@ std::vector<std::size_t> add_run(stored_study& contents, const options& how, con
         const bool starts_over = has_changed || find_changed_choice(record, contents.history, run.version) != nullptr;
         if (record.state == trial_state::failed) {
             // A trial that ends the study's process must not come back in every run.
-            const bool is_free = starts_over || has_more_time(record, how) || (!has_success && !record.error.starts_with(no_retries_prefix));
+            const bool is_free =
+                starts_over || has_more_time(record, how) || (!has_success && !record.error.starts_with(no_retries_prefix));
             if (!is_free && record.restarts >= how.retry_failed) continue;
             record.restarts = is_free ? 0 : record.restarts + 1;
             record.state = trial_state::waiting;

@@ -450,8 +450,9 @@ study_changes study::take_changes() {
         entry& trial = m_trials[number];
         const trial_record& from = trial.record;
         const auto first_new = from.reports.begin() + static_cast<std::ptrdiff_t>(std::exchange(trial.stored_reports, from.reports.size()));
-        trial_record to{number,     from.state,    {},           from.values,    {first_new, from.reports.end()}, {},
-                        from.error, from.restarts, from.seconds, from.checkpoint, from.folder};
+        trial_record to{
+            number,       from.state,      {},         from.values, {first_new, from.reports.end()}, {}, from.error, from.restarts,
+            from.seconds, from.checkpoint, from.folder};
         if (std::exchange(trial.has_new_parameters, false)) {
             to.parameters = from.parameters;
             to.donors = from.donors;

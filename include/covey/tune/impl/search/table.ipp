@@ -81,7 +81,8 @@ std::vector<std::string> format_table(const table_contents& contents, std::size_
 
     std::string summary = std::to_string(contents.complete) + " complete, " + std::to_string(contents.pruned) + " pruned, " +
                           std::to_string(contents.failed) + " failed, " + std::to_string(contents.running) + " running";
-    if (!contents.rows.empty() && has_result(contents.rows.front())) summary += "; leading " + first + " " + format_number(contents.rows.front().value(), 6);
+    if (!contents.rows.empty() && has_result(contents.rows.front()))
+        summary += "; leading " + first + " " + format_number(contents.rows.front().value(), 6);
     lines.insert(lines.begin(), std::move(summary));
     // Bytes are counted, because no character is wider than its encoding.
     for (std::string& line : lines) line = util::printable(line, columns != 0 ? columns : line.npos);
