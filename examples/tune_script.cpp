@@ -1,6 +1,6 @@
 // Tunes a Python script that knows nothing of covey, and stops its unpromising runs early:
 //   peerd run -n 3 tune_script --script examples/tune_script.py --study rings.db
-// Each trial's log and checkpoints are in rings.db.trials/trial-N.
+// Each trial's log and checkpoints are in rings.db.trials. Add `--resume 1` to continue the study.
 #include "tune_flags.hpp"
 
 #include <covey/covey.hpp>
@@ -12,7 +12,7 @@
 namespace tune = covey::tune;
 
 covey::task<int> search(covey::peer& self) {
-    const flags given(self.args(), {"--script FILE", "--trials N", "--epochs N", "--study FILE"});
+    const flags given(self.args(), {"--script FILE", "--trials N", "--epochs N", "--study FILE", "--resume N"});
     if (!given.are_valid()) co_return 2;
     const std::string script(given.text("--script").empty() ? "examples/tune_script.py" : given.text("--script"));
     const std::uint64_t epochs = given.number("--epochs", 27);
@@ -24,8 +24,11 @@ covey::task<int> search(covey::peer& self) {
                               .metric("val_loss")  // it prints "epoch 3: loss=0.41 val_loss=0.45"
                               .step("epoch")
                               .checkpoints("model-{step}.json");
-    const tune::options options{
-        .trials = given.number("--trials", 27), .prune = tune::asha(3), .use_main = true, .study = given.text("--study")};
+    const tune::options options{.trials = given.number("--trials", 27),
+                                .prune = tune::asha(3),
+                                .use_main = true,
+                                .study = given.text("--study"),
+                                .resume = given.number("--resume", 0) != 0};
     const tune::results found = co_await tune::run(options, training);
     // [/program]
 
