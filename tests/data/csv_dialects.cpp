@@ -103,6 +103,7 @@ TEST_CASE("CSV encodings", "[data][csv]") {
     check_error(western, 4, {"UTF-8", "csv.encoding"});
     check_error(western, 4, {"UTF-8"}, {.no_columns = true});
     check_table(western, "a: string, b: int64", {"x\ny|1", "Zoë €|2"}, {.csv = {.encoding = data::csv_encoding::windows_1252}});
+    check_error("a\nx\n\x81\ny\n", 3, {"csv.encoding"}, {.csv = {.encoding = data::csv_encoding::windows_1252}});
     check_error("Zo\xEB,b\n1,2\n", 1, {"csv.encoding"});
     check_error("a,b\nsome text\0 and more,2\n"s, 2, {"NUL"});
     check_error("\xFF\xFE\0\0a\0\0\0"s, 1, {"UTF-32"});

@@ -34,6 +34,8 @@ TEST_CASE("text is read as other systems save it", "[data][io]") {
     CHECK(rows_at(folder.write("mac.txt", "a\r\xF0\x9F\x98\x80\r")) == expected);
     CHECK(rows_at(folder.write("little.txt", "\xFF\xFE\x61\0\r\0\n\0\x3D\xD8\0\xDE"s)) == expected);
     CHECK(rows_at(folder.write("big.txt", "\xFE\xFF\0\x61\0\n\xD8\x3D\xDE\0"s)) == expected);
+    const contents unpaired = scan(skipping(at(folder.write("unpaired.txt", "\xFF\xFE\x3D\xD8\n\0\x61\0"s))));
+    CHECK((unpaired.rows() == strings{"a"} && unpaired.skipped_positions() == strings{"line 1"}));
     CHECK(rows_at(folder.write("empty.txt", "")).empty());
     CHECK_THROWS_WITH(rows_at(folder.write("unmarked.txt", "a\0b\0"s)), Contains("UTF-16"));
 

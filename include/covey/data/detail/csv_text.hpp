@@ -3,6 +3,7 @@
 
 #include <covey/data/detail/arrow.hpp>
 #include <covey/data/detail/csv_dialect.hpp>
+#include <covey/data/detail/text_decoder.hpp>
 
 #include <arrow/buffer.h>
 #include <arrow/io/interfaces.h>
@@ -10,14 +11,12 @@
 
 #include <array>
 #include <memory>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <utility>
 
 namespace covey::data::detail::csv {
-
-/// Stands for what cannot be decoded. It is never valid UTF-8, so the record that holds it is reported with its line.
-inline constexpr char undecodable = '\xFF';
 
 inline constexpr std::string_view encoding_cause =
     "the text has a NUL or is not valid UTF-8 or UTF-16; save the file as UTF-8, or set csv.encoding (Excel's plain CSV is often "
@@ -54,47 +53,6 @@ inline detected_encoding detect_encoding(std::string_view head, csv_encoding wan
     return {dominates(1) ? csv_encoding::utf16le : dominates(0) ? csv_encoding::utf16be : csv_encoding::utf8, 0};
 }
 
-inline void append_utf8(std::uint32_t code, std::string& out) {
-    constexpr std::array<std::uint32_t, 4> leads{0x00, 0xC0, 0xE0, 0xF0};
-    const unsigned continuations = code < 0x80 ? 0 : code < 0x800 ? 1 : code < 0x10000 ? 2 : 3;
-    out += static_cast<char>(leads[continuations] | code >> (6 * continuations));
-    for (unsigned i = continuations; i-- > 0;) out += static_cast<char>(0x80U | (code >> (6 * i) & 0x3FU));
-}
-
-inline void append_windows_1252(std::string_view bytes, std::string& out) {
-    // The code points of 0x80 to 0x9F, with 0 for the unassigned ones. All other bytes are their own code points.
-    constexpr std::array<std::uint16_t, 32> specials{0x20AC, 0,      0x201A, 0x0192, 0x201E, 0x2026, 0x2020, 0x2021, 0x02C6, 0x2030, 0x0160,
-                                                     0x2039, 0x0152, 0,      0x017D, 0,      0,      0x2018, 0x2019, 0x201C, 0x201D, 0x2022,
-                                                     0x2013, 0x2014, 0x02DC, 0x2122, 0x0161, 0x203A, 0x0153, 0,      0x017E, 0x0178};
-    for (const char c : bytes) {
-        const std::uint32_t byte = static_cast<unsigned char>(c);
-        append_utf8(byte >= 0x80 && byte < 0xA0 ? specials[byte - 0x80] : byte, out);
-    }
-}
-
-/// Decodes the complete characters, and returns the number of bytes that they occupy.
-inline std::size_t append_utf16(std::string_view bytes, bool big_endian, std::string& out) {
-    const auto unit_at = [&](std::size_t at) {
-        const std::uint32_t first = static_cast<unsigned char>(bytes[at]);
-        const std::uint32_t second = static_cast<unsigned char>(bytes[at + 1]);
-        return big_endian ? first << 8U | second : second << 8U | first;
-    };
-    std::size_t at = 0;
-    for (; at + 2 <= bytes.size(); at += 2) {
-        std::uint32_t code = unit_at(at);
-        if ((code & 0xFC00U) == 0xD800U) {
-            if (at + 4 > bytes.size()) break;
-            if (const std::uint32_t low = unit_at(at + 2); (low & 0xFC00U) == 0xDC00U) {
-                code = 0x10000U + ((code & 0x3FFU) << 10U | (low & 0x3FFU));
-                at += 2;
-            }
-        }
-        // An unpaired surrogate becomes a sequence that UTF-8 forbids.
-        append_utf8(code, out);
-    }
-    return at;
-}
-
 /// Reads a stream as UTF-8.
 class text_input {
 public:
@@ -104,6 +62,7 @@ public:
         while (input.m_bytes.size() < 1024 && input.fetch()) {}
         input.m_found = detect_encoding(input.m_bytes, wanted, path);
         input.m_bytes.erase(0, input.m_found.mark_bytes);
+        if (input.m_found.encoding != csv_encoding::utf8) input.m_decoder.emplace(input.m_found.encoding);
         return input;
     }
 
@@ -114,22 +73,15 @@ public:
 
     /// Appends the next piece to `out`. Returns false at the end.
     bool read(std::string& out) {
-        const bool more = fetch();
-        if (m_bytes.empty()) return false;
+        fetch();
         const std::size_t before = out.size();
-        std::size_t used = m_bytes.size();
-        if (m_found.encoding == csv_encoding::utf8) {
-            out += m_bytes;
-        } else if (m_found.encoding == csv_encoding::windows_1252) {
-            append_windows_1252(m_bytes, out);
+        if (m_decoder) {
+            m_decoder->append(m_bytes, out);
         } else {
-            used = append_utf16(m_bytes, m_found.encoding == csv_encoding::utf16be, out);
+            out += m_bytes;
         }
-        m_bytes.erase(0, used);
-        if (!more && !m_bytes.empty()) {
-            out += undecodable;
-            m_bytes.clear();
-        }
+        if (m_bytes.empty() && out.size() == before) return false;
+        m_bytes.clear();
         // A NUL is the usual sign of a wrong encoding or a damaged file.
         for (std::size_t at = out.find('\0', before); at != npos; at = out.find('\0', at)) out[at] = undecodable;
         return true;
@@ -149,6 +101,7 @@ private:
     std::shared_ptr<arrow::io::InputStream> m_stream;
     std::string m_path;
     detected_encoding m_found;
+    std::optional<text_decoder> m_decoder;
     std::string m_bytes;  ///< not decoded yet
     bool m_ended = false;
 };

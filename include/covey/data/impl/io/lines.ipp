@@ -1,6 +1,7 @@
 // Cutting text files into lines. A split is a range of bytes, and owns the lines that start in it.
 #pragma once
 
+#include <covey/data/detail/text_decoder.hpp>
 #include <covey/data/impl/io/bad_input.ipp>
 
 #include <arrow/util/utf8.h>
@@ -33,11 +34,15 @@ public:
         text.resize(before + static_cast<std::size_t>(got));
         m_offset += got;
         if (std::exchange(m_at_start, false)) take_mark(text, before);
-        if (is_utf16()) convert(text, before, got == 0);
+        if (m_decoder) {
+            const std::string bytes = text.substr(before);
+            text.resize(before);
+            m_decoder->append(bytes, text);
+        }
         return got > 0;
     }
 
-    bool is_utf16() const { return m_high_byte >= 0; }
+    bool is_utf16() const { return m_decoder.has_value(); }
     /// Returns the offset in the file of the next byte.
     std::int64_t offset() const { return m_offset; }
 
@@ -47,32 +52,15 @@ private:
         if (head.starts_with(std::string_view("\xFF\xFE\0\0", 4)) || head.starts_with(std::string_view("\0\0\xFE\xFF", 4))) {
             throw data_error("the file is encoded in UTF-32; save it as UTF-8");
         }
-        if (head.starts_with("\xFF\xFE")) m_high_byte = 1;
-        if (head.starts_with("\xFE\xFF")) m_high_byte = 0;
+        if (head.starts_with("\xFF\xFE")) m_decoder.emplace(csv_encoding::utf16le);
+        if (head.starts_with("\xFE\xFF")) m_decoder.emplace(csv_encoding::utf16be);
         if (is_utf16() || head.starts_with(utf8_mark)) text.erase(start, is_utf16() ? 2 : utf8_mark.size());
-    }
-
-    void convert(std::string& text, std::size_t start, bool at_end) {
-        m_unconverted.append(text, start);
-        text.resize(start);
-        std::u16string units(m_unconverted.size() / 2, u'\0');
-        const auto byte = [this](std::size_t unit, int which) {
-            return static_cast<unsigned char>(m_unconverted[2 * unit + static_cast<std::size_t>(which)]);
-        };
-        for (std::size_t i = 0; i < units.size(); ++i)
-            units[i] = static_cast<char16_t>(byte(i, m_high_byte) * 256 + byte(i, 1 - m_high_byte));
-        if (!units.empty() && (units.back() & 0xFC00) == 0xD800) units.pop_back();  // the first half of a surrogate pair
-        m_unconverted.erase(0, 2 * units.size());
-        const arrow::Result<std::string> converted = arrow::util::UTF16StringToUTF8(units);
-        if (!converted.ok() || (at_end && !m_unconverted.empty())) throw data_error("the file is not valid UTF-16; save it as UTF-8");
-        text += *converted;
     }
 
     std::shared_ptr<arrow::io::InputStream> m_input;
     std::int64_t m_offset;
     bool m_at_start;
-    int m_high_byte = -1;  // its index in a UTF-16 unit
-    std::string m_unconverted;
+    std::optional<text_decoder> m_decoder;
 };
 
 /// Returns the splits of a text file. The first byte of their details is the line terminator.
