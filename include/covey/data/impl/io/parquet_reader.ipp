@@ -170,7 +170,7 @@ public:
           m_next_group(part.begin),
           m_next_row(part.first_row - part.leading_rows.value_or(0)),
           m_run_end(m_next_row) {
-        if (part.file.deleted) m_deleted.emplace(part.file, part.first_row, part.rows);
+        if (part.file.deleted) m_deleted.emplace(part.file);
         const int columns = m_request.columns->num_fields();
         if (columns == 0) {
             open_file(part.file);  // throws if the file has changed
