@@ -2,7 +2,6 @@
 
 import importlib
 import os
-import shutil
 import signal
 import sys
 from datetime import date, datetime, time, timedelta
@@ -117,8 +116,10 @@ def test_a_named_index_is_kept():
     assert result_of(frame.groupby(["a", "b"]).sum()).to_pydict() == frame.to_dict("list")
     assert result_of(frame.set_index("b", drop=False)).to_pydict() == frame.to_dict("list")
     assert result_of(frame[1:]).column_names == ["a", "b", "n"]
-    with pytest.warns(UserWarning, match="the index 'a' of a data frame is left out"):
+    with pytest.raises(TypeError, match="the index 'a' differs"):
         result_of(frame.groupby("a").agg(a=("n", "sum")))
+    assert result_of(frame[["n"]].describe()).to_pydict() == frame[["n"]].describe().reset_index().to_dict("list")
+    assert result_of({"n": frame.groupby("a")["n"].sum()}).to_pydict() == {"a": [1, 2], "n": [3, 4]}
 
 
 def test_a_class_declares_its_output():
@@ -176,12 +177,10 @@ def test_a_declared_time_neither_gains_nor_loses_a_zone():
         [time.fromisoformat("01:00+09:00")],
     ],
 )
-def test_a_number_among_times_or_a_dropped_zone_is_reported(values):
+def test_a_number_among_times_or_a_dropped_zone_is_refused(values):
     for result in ({"a": values}, pd.DataFrame({"a": pd.Series(values, dtype=object)})):
-        with pytest.warns(UserWarning, match="the column 'a"):
-            schema = result_of(result).schema
         with pytest.raises(TypeError, match="the column 'a"):
-            result_of(result, schema)
+            result_of(result)
 
 
 def test_bytes_and_times_are_not_cut():
@@ -194,14 +193,28 @@ def test_bytes_and_times_are_not_cut():
         result_of({"outer": [mixed]})
 
 
-def test_a_dict_or_a_reordered_series_is_not_taken_for_a_column():
-    frame = pd.DataFrame({"id": [1, 2], "n": [9, 8]})
-    with pytest.raises(TypeError, match="to_dict"):
-        result_of(frame.to_dict())
-    with pytest.warns(UserWarning, match="only its keys"):
-        result_of({"id": [1, 2], "n": frame["n"].to_dict()})
-    with pytest.warns(UserWarning, match="'id' and 'n' have their indexes in different orders"):
-        result_of({"id": frame["id"], "n": frame["n"].sort_values()})
+def test_series_are_paired_as_in_pandas_and_a_dict_is_no_column():
+    frame = pd.DataFrame({"id": [1, 2, 3], "n": [9, 7, 8]})
+    for result in (frame.to_dict(), {"id": [1, 2, 3], "n": frame["n"].to_dict()}):
+        with pytest.raises(TypeError, match="to_dict"):
+            result_of(result)
+    for ids in (frame["id"], frame["id"][::-1]):
+        result = {"id": ids, "n": frame["n"].sort_values(), "place": [0, 1, 2]}
+        assert result_of(result).to_pydict() == pd.DataFrame(result).to_dict("list")
+    with pytest.raises(TypeError, match="'id' and 'n' have different indexes"):
+        result_of({"id": frame["id"][1:], "n": pd.Series([5, 6])})
+
+
+def test_nanoseconds_and_periods_are_kept_or_refused():
+    for value in (pd.Timestamp(1_000_000_001), pd.Timestamp(5, tz="Asia/Tokyo"), pd.Timedelta(1_001)):
+        for result in ({"a": [None, value]}, pd.DataFrame({"a": pd.Series([None, value], dtype=object)})):
+            assert result_of(result)["a"].cast(pa.int64()).to_pylist() == [None, value.value]
+        with pytest.raises(TypeError, match="nanoseconds"):
+            result_of({"a": [[value]]})
+    months = pd.Series(pd.period_range("2026-01", periods=2, freq="M"))
+    for result in ({"a": months}, months.to_frame("a"), pd.DataFrame({"n": [1, 2]}, index=pd.Index(months))):
+        with pytest.raises(TypeError, match="periods"):
+            result_of(result)
 
 
 def test_a_string_is_not_taken_for_a_column():
@@ -238,23 +251,10 @@ def test_a_mistake_in_the_class_is_named(line, cause):
 def test_a_resumed_write_notices_the_arguments_and_the_module():
     write_encoder("return rows")
     embed()
-    assert "changed" not in embed().stderr
-    assert "other functions or arguments" in embed("other", code=1).stderr
+    assert "is finished" in embed().stderr
+    assert "other Python code or arguments" in embed("other", code=1).stderr
     write_encoder("return rows[:]")
-    assert "the program has changed" in embed().stderr
-
-
-def test_a_resumed_write_notices_the_files_that_the_class_names():
-    Path("model").mkdir()
-    for name in ("model/weights.bin", "labels.txt"):
-        write(name, "old")
-    write_encoder('open("labels.txt").close()', 'with open("calls", "a") as calls: calls.write("call")', "return rows")
-    for changed in ("model/weights.bin", "labels.txt"):
-        shutil.rmtree("out", ignore_errors=True)
-        embed("model")
-        assert "changed" not in embed("model").stderr
-        write(changed, "retrained")
-        assert "a file that it names" in embed("model").stderr
+    assert "other Python code or arguments" in embed(code=1).stderr
 
 
 def test_a_resumed_write_notices_the_modules_that_the_class_imports():
@@ -266,9 +266,9 @@ def test_a_resumed_write_notices_the_modules_that_the_class_imports():
     write_encoder("import json, parts.outer", "return rows")
     embed()
     write("unused.py", "VALUE = 22\n")
-    assert "changed" not in embed().stderr
+    assert "is finished" in embed().stderr
     write("parts/second.py", "VALUE = 22\n")
-    assert "the program has changed" in embed().stderr
+    assert "other Python code" in embed(code=1).stderr
 
 
 def test_a_pretrained_model_survives_a_killed_model_and_a_killed_job(monkeypatch):

@@ -6,7 +6,6 @@ import inspect
 import itertools
 import math
 import numbers
-import warnings
 from collections.abc import Mapping
 from typing import Any
 
@@ -70,15 +69,15 @@ def _kind_of(value: Any) -> str:
     return "dates" if isinstance(value, datetime.date) else "durations" if isinstance(value, datetime.timedelta) else "numbers"
 
 
-def _check_times(key: str, values: Any, is_declared: bool) -> None:
+def _check_times(key: str, values: Any, is_nested: bool = False) -> None:
     """pyarrow gives all values the kind of the first time, which drops a time of day or a zone, and counts a number from 1970."""
     classes = set(map(type, values))
     if any(issubclass(each, dict) for each in classes):
         structs = [each for each in values if isinstance(each, dict)]
         for member in dict.fromkeys(itertools.chain.from_iterable(structs)):
-            _check_times(f"{key}.{member}", [each.get(member) for each in structs], is_declared)
+            _check_times(f"{key}.{member}", [each.get(member) for each in structs], True)
     if any(issubclass(each, (list, tuple)) for each in classes):
-        _check_times(key, list(itertools.chain.from_iterable(each for each in values if isinstance(each, (list, tuple)))), is_declared)
+        _check_times(key, list(itertools.chain.from_iterable(each for each in values if isinstance(each, (list, tuple)))), True)
     if not any(issubclass(each, _TIMES) for each in classes):
         return
     present = (each for each in values if type(each).__name__ != "NaTType" and not (isinstance(each, float) and math.isnan(each)))
@@ -86,17 +85,39 @@ def _check_times(key: str, values: Any, is_declared: bool) -> None:
     if len(kinds & {"dates", "local times", "times with a zone"}) > 1:
         raise TypeError(f"the column {key!r} mixes dates, local times or times with a zone; return one kind")
     if "times of day with a zone" in kinds:
-        problem = f"the column {key!r} has times of day with a zone, which Arrow drops; return datetimes, or times without a zone"
-    elif "numbers" in kinds and len(kinds) > 1:
-        problem = f"the column {key!r} mixes times and numbers, which become times too, as 0 does 1970; return None for a missing value"
-    else:
-        return
-    if is_declared:
-        raise TypeError(problem)
-    warnings.warn(problem, stacklevel=1)
+        raise TypeError(f"the column {key!r} has times of day with a zone, which Arrow drops; return datetimes, or times without a zone")
+    if "numbers" in kinds and len(kinds) > 1:
+        raise TypeError(f"the column {key!r} mixes times and numbers, and 0 would become 1970; return None for a missing value")
+    if is_nested and _has_nanoseconds(values):
+        raise TypeError(f"the column {key!r} has nanoseconds within lists or dicts, which pyarrow drops; return a pyarrow array")
 
 
-def _column(key: str, values: Any, is_declared: bool) -> Any:
+def _has_nanoseconds(values: Any) -> bool:
+    """True for times of pandas that have more digits than Python's."""
+    times = (each for each in values if isinstance(each, _TIMES) and type(each).__name__ != "NaTType")
+    return any(getattr(each, "nanosecond", 0) or getattr(each, "nanoseconds", 0) for each in times)
+
+
+def _objects(key: str, values: Any) -> Any:
+    """Returns Python's objects in a form that pyarrow converts without a loss."""
+    _check_times(key, values)
+    if _has_nanoseconds(values):
+        times = importlib.import_module("pandas").Series(list(values))
+        if _has_objects(times):
+            raise TypeError(f"the column {key!r} has nanoseconds in several zones, which pyarrow drops; convert them to one zone")
+        return times.array
+    return [_cell(each) for each in values] if _has_matrices(values) else values
+
+
+def _check_periods(key: str, values: Any) -> None:
+    if str(getattr(values, "dtype", "")).startswith("period["):
+        raise TypeError(f"the column {key!r} has periods, which would become integers; call to_timestamp(), or convert them to text")
+
+
+def _column(key: str, values: Any) -> Any:
+    if isinstance(values, (Mapping, set, frozenset)):  # pyarrow would take the keys
+        raise TypeError(f"the column {key!r} is a {type(values).__name__}; return a list, a series, or a data frame without to_dict()")
+    _check_periods(key, values)
     if isinstance(values, (str, bytes)):  # pyarrow would make a row of each character
         raise TypeError(f"the column {key!r} is one {type(values).__name__} value; return a list with a value for each row")
     values = _without_tensor(values)
@@ -104,39 +125,48 @@ def _column(key: str, values: Any, is_declared: bool) -> Any:
         return _lists(values)
     if getattr(getattr(values, "dtype", None), "kind", "") in ("S", "U") and hasattr(values, "flags"):
         return _arrow().array(values.tolist(), "binary" if values.dtype.kind == "S" else "string")  # pyarrow stops at a NUL
-    if _has_objects(values):
-        _check_times(key, values, is_declared)
-    return [_cell(each) for each in values] if _has_matrices(values) else values
+    return _objects(key, values) if _has_objects(values) else values
 
 
-def _check_columns(result: Mapping[str, Any], name: str) -> None:
-    """pyarrow reads a dict as its keys, and a series of pandas without its index."""
-    dicts = [key for key, each in result.items() if isinstance(each, Mapping)]
-    if dicts and len(dicts) == len(result):
-        raise TypeError(f"{name} has returned a dict for each column; return lists, or the data frame without to_dict()")
-    for key in dicts:
-        warnings.warn(f"the column {key!r} is a dict, so only its keys are used; return a list", stacklevel=1)
-    indexes = {key: each.index for key, each in result.items() if hasattr(each, "iloc")}
-    first = next(iter(indexes), "")
-    for key, index in indexes.items():
-        if not index.equals(indexes[first]) and set(index) == set(indexes[first]):
-            cause = f"the series {first!r} and {key!r} have their indexes in different orders, and are paired by position"
-            warnings.warn(f"{cause}; return pandas.DataFrame(columns) to pair them by index", stacklevel=1)
+def _paired_by_index(result: Mapping[str, Any]) -> dict[str, Any]:
+    """Orders the series of pandas as pandas.DataFrame(result) does, and adds the columns of their index."""
+    series = {key: each for key, each in result.items() if hasattr(each, "iloc") and each.ndim == 1}
+    if not series:
+        return dict(result)
+    first, index = next((key, each.index) for key, each in series.items())
+    for key, each in series.items():
+        if not each.index.equals(index) and not (index.is_unique and each.index.is_unique and set(each.index) == set(index)):
+            cause = f"the series {first!r} and {key!r} have different indexes, by which pandas pairs their values"
+            raise TypeError(f"{cause}; call to_numpy() to pair them by position, or return a data frame")
+    frame = importlib.import_module("pandas").DataFrame(series)
+    columns = {**result, **{key: frame[key] for key in series}}
+    return {**_index_columns(frame.index, columns), **columns}
 
 
-def _from_pandas(frame: Any, is_declared: bool) -> Any:
-    """A named index becomes the first columns, as its values are data, unless the frame has them already."""
-    named = [name for name in frame.index.names if name is not None]
-    for name in named:
-        if name in frame.columns and not frame[name].reset_index(drop=True).equals(frame.index.to_frame(index=False)[name]):
-            warnings.warn(f"the index {name!r} of a data frame is left out, because a column has its name; rename one", stacklevel=1)
-    levels = [name for name in named if name not in frame.columns]
-    frame = frame.reset_index(levels) if levels else frame.copy(deep=False)
-    for position in range(frame.shape[1]):
-        if _has_objects(cells := frame.iloc[:, position]):
-            _check_times(frame.columns[position], cells, is_declared)
-        if _has_matrices(cells):
-            frame.isetitem(position, cells.map(_cell))
+def _index_columns(index: Any, columns: Any) -> dict[str, Any]:
+    """An index is data, unless it is unnamed integers or a column has its values already."""
+    found = {}
+    for position, name in enumerate(index.names):
+        values = index.get_level_values(position)
+        if name is None and (values.dtype.kind in "iu" or len(values) == 0):
+            continue
+        label = name if name is not None else "index" if index.nlevels == 1 else f"level_{position}"
+        if label not in columns:
+            found[label] = values
+        elif not values.equals(importlib.import_module("pandas").Index(columns[label])):
+            raise TypeError(f"the index {label!r} differs from the column of that name; rename one, or drop the index")
+    return found
+
+
+def _from_pandas(frame: Any) -> Any:
+    added = _index_columns(frame.index, frame)
+    frame = frame.reset_index(drop=True)
+    for position, (label, values) in enumerate(added.items()):
+        frame.insert(position, label, values)
+    for position, label in enumerate(frame.columns):
+        _check_periods(label, cells := frame.iloc[:, position])
+        if _has_objects(cells) and (changed := _objects(label, cells)) is not cells:
+            frame.isetitem(position, cells.map(_cell) if isinstance(changed, list) else changed)
     return _arrow().Table.from_pandas(frame, preserve_index=False)
 
 
@@ -145,14 +175,12 @@ def _table(result: Any, name: str, schema: Any) -> Any:
     if isinstance(result, (pyarrow.RecordBatch, pyarrow.Table)):
         return result
     if isinstance(result, Mapping):
-        _check_columns(result, name)
         # Without its type, pyarrow takes a dict for a struct.
         maps = {field.name: field.type for field in schema or () if pyarrow.types.is_map(field.type)}
-        return pyarrow.table(
-            {key: pyarrow.array(each, maps[key]) if key in maps else _column(key, each, schema is not None) for key, each in result.items()}
-        )
+        columns = _paired_by_index(result)
+        return pyarrow.table({key: pyarrow.array(each, maps[key]) if key in maps else _column(key, each) for key, each in columns.items()})
     if type(result).__module__.partition(".")[0] == "pandas" and hasattr(result, "columns"):
-        return _from_pandas(result, schema is not None)
+        return _from_pandas(result)
     if hasattr(result, "__arrow_c_stream__") and hasattr(result, "columns"):
         return pyarrow.table(result)
     raise TypeError(f"{name} has returned a {type(result).__name__}; return a record batch, a table, a data frame or a dict of columns")
