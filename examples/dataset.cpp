@@ -13,13 +13,13 @@ namespace data = covey::data;
 constexpr const char* usage = R"(usage: dataset count PATH [OPTION...]      prints the number of rows
        dataset show PATH [OPTION...]       prints the first rows
        dataset convert IN OUT [OPTION...]  writes Parquet: one file if OUT ends in .parquet, otherwise a folder.
-                                           If OUT ends in .csv or .jsonl, it is a file of that format
+                                           If OUT ends in .csv, .tsv or .jsonl, it is a file of that format
        dataset to-delta IN OUT [OPTION...] writes a Delta Lake table
 options: --rows N, --overwrite, --resume, --skip-bad, --format parquet|csv|jsonl|ipc|text|binary|delta|documents|tar,
          --column-types a=string,b=double
-to write: --append, --new-files-only, --add-columns, --partition-by a,b
+to write: --append, --new-files-only, --feed NAME, --if-changed keep|restart, --add-columns, --partition-by a,b
 for CSV: --delimiter C, --decimal-point C, --thousands-separator C, --header present|absent, --skip-lines N, --encoding windows_1252,
-         --keep-spaces, --no-quoting
+         --keep-spaces, --trim-spaces, --empty-rows skip|keep, --quoting, --no-quoting
 )";
 
 struct request {
@@ -70,6 +70,10 @@ request parse(std::span<const std::string> args) {
             asked.writing.append = true;
         } else if (arg == "--new-files-only") {
             asked.writing.new_files_only = true;
+        } else if (arg == "--feed") {
+            asked.writing.feed = value();
+        } else if (arg == "--if-changed") {
+            asked.writing.if_changed = choice<data::changed_write>(value(), {"refuse", "keep", "restart"});
         } else if (arg == "--add-columns") {
             asked.writing.add_columns = true;
         } else if (arg == "--partition-by") {
@@ -91,8 +95,12 @@ request parse(std::span<const std::string> args) {
             csv.header = choice<data::csv_header>(value(), {"automatic", "present", "absent"});
         } else if (arg == "--keep-spaces") {
             csv.keep_spaces = true;
-        } else if (arg == "--no-quoting") {
-            csv.quoting = false;
+        } else if (arg == "--trim-spaces") {
+            csv.trim_spaces = true;
+        } else if (arg == "--empty-rows") {
+            csv.empty_rows = choice<data::csv_empty_rows>(value(), {"automatic", "skip", "keep"});
+        } else if (arg == "--quoting" || arg == "--no-quoting") {
+            csv.quoting = arg == "--quoting";
         } else if (arg == "--skip-lines") {
             csv.skip_lines = number(value());
         } else if (arg == "--encoding") {
@@ -126,10 +134,10 @@ covey::task<int> dataset(covey::peer& self) {
     } else {
         const std::string& out = asked.words[2];
         asked.writing.run.show_progress = ::isatty(STDERR_FILENO) != 0;
-        const auto write = asked.words[0] == "to-delta" ? &data::dataset<>::write_delta
-                           : out.ends_with(".csv")      ? &data::dataset<>::write_csv
-                           : out.ends_with(".jsonl")    ? &data::dataset<>::write_json_lines
-                                                        : &data::dataset<>::write_parquet;
+        const auto write = asked.words[0] == "to-delta"                     ? &data::dataset<>::write_delta
+                           : out.ends_with(".csv") || out.ends_with(".tsv") ? &data::dataset<>::write_csv
+                           : out.ends_with(".jsonl")                        ? &data::dataset<>::write_json_lines
+                                                                            : &data::dataset<>::write_parquet;
         co_await (rows.*write)(out, asked.writing);
     }
     co_return 0;

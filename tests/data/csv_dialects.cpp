@@ -32,19 +32,24 @@ TEST_CASE("CSV dialects give the clean file's result", "[data][csv]") {
     check_clean("id , name , price \n 1 , \"Lee, Ann\" , 2.5\n2, Zoë , -10.25 \n");
     check_clean("id name price\n1 \"Lee, Ann\" 2.5\n2 Zoë -10.25\n", {.csv = {.delimiter = ' '}});
     check_clean("id,name,price\n1,\"Lee, Ann\",\"2,5\"\n2,Zoë,\"-10,25\"\n", {.csv = {.decimal_point = ','}});
-    check_table("a,b\n x ,\" y \"\n", "a: string, b: string", {"x| y "});
+    check_table("a,b\n x ,\" y \"\n", "a: string, b: string", {" x | y "});
+    check_table("a,b\n x ,\" y \"\n", "a: string, b: string", {"x| y "}, {.csv = {.trim_spaces = true}});
+    check_table("a,b\n x , \"y\"\n , \n", "a: string, b: string", {" x |y", " | "});
+    check_table("a\n \nx\n \n", "a: string", {" ", "x", " "});
     check_table("a, b\n x , \"y\"\n", "a: string,  b: string", {" x | \"y\""}, {.csv = {.keep_spaces = true}});
     check_table("x,\"a;b\"\n", "x: null, a;b: null", {});
 }
 
-TEST_CASE("CSV empty rows and trailing delimiters are left out", "[data][csv]") {
-    check_clean("\n,,\nid,name,price\n\n1,\"Lee, Ann\",2.5\n,,\n  \n,,,,\n2,Zoë,-10.25\n\n,,\n");
+TEST_CASE("inner empty rows of CSV are nulls, and last ones and trailing delimiters are left out", "[data][csv]") {
+    check_clean("\n,,\nid,name,price\n\n1,\"Lee, Ann\",2.5\n  \n,,,,\n2,Zoë,-10.25\n\n,,\n  \n,,");
+    check_table("a,b\n,\n1,2\n,\n3,\n,\n", "a: int64, b: int64", {"~|~", "1|2", "~|~", "3|~"});
+    check_table("a,b\r\n,\r\n,\r\n", "a: null, b: null", {});
     check_clean("id,name,price,,\n1,\"Lee, Ann\",2.5,,\n2,Zoë,-10.25,,\n");
     check_clean("id,name,price\n1,\"Lee, Ann\",2.5,\n2,Zoë,-10.25,");
     check_clean("id,name,price,\n1,\"Lee, Ann\",2.5\n2,Zoë,-10.25\n");
     check_clean(",id,name,price\n,1,\"Lee, Ann\",2.5\n,2,Zoë,-10.25\n");
     check_table("a,b\n1,2\n,\n\n", "a: int64, b: int64", {"1|2", "~|~"}, {.csv = {.empty_rows = data::csv_empty_rows::keep}});
-    check_table("a\n1\n\n2\n", "a: int64", {"1", "2"});
+    check_table("a\n1\n\n2\n\n", "a: int64", {"1", "~", "2"});
     check_table("\"a\"\n1\n\n2\n", "a: int64", {"1", "~", "2"});
     check_table("\"a\"\n1\n\n2\n", "a: int64", {"1", "2"}, {.csv = {.empty_rows = data::csv_empty_rows::skip}});
     // An unquoted comma has shifted the values into the last, empty field.
@@ -123,9 +128,21 @@ TEST_CASE("malformed CSV records are reported with their lines", "[data][csv]") 
                 {.csv = {.record_bytes_max = 20}});
 }
 
+TEST_CASE("a tab-separated file is read as its quotes prove, or refused", "[data][csv]") {
+    const std::string columns = "id: int64, text: string";
+    for (const char* text : {"id\ttext\n1\t\"open\n2\ta 12\"\n3\tx\n", "id\ttext\n1\t\"Yes\"\n"}) check_error(text, 2, {"csv.quoting"});
+    check_table("id\ttext\n1\t\"Yes\"\n", columns, {"1|Yes"}, {.csv = {.quoting = true}});
+    check_table("id\ttext\n1\t\"Yes\"\n", columns, {"1|\"Yes\""}, {.csv = {.quoting = false}});
+    check_table("\"id\"\t\"text\"\n1\t\"Yes\"\n", columns, {"1|Yes"});
+    check_table("id\ttext\n1\t\"Yes\"\n2\t\"a\"\"b\"\n3\t\\N\n", columns, {"1|Yes", "2|a\"b", "3|\\N"});
+    check_table("id\ttext\n1\t\"a\tb\"\n2\t\"c\nd\"\n", columns, {"1|a\tb", "2|c\nd"});
+    check_table("id\ttext\n1\t\"Hi\" he said\n2\t\"Yes\"\n3\t\\N\n", columns, {"1|\"Hi\" he said", "2|\"Yes\"", "3|~"});
+    check_table("id\ttext\n1\t\"open\n2\tx\n", columns, {"1|\"open", "2|x"});
+}
+
 TEST_CASE("skipped CSV records are listed", "[data][csv]") {
     const std::string text = "a,b\n1,\"x\ny\"\n2\n3,\xFF\noops,z\n5,v\n6,w\n7,\"open\n8,u\n";
-    const table found = read_text(text, {.skip = true});
+    const table found = read_text(text, {.column_types = "a=int64", .skip = true});
     CHECK(found.rows == strings{"1|x\ny", "5|v", "6|w", "8|u"});
     CHECK(found.positions == strings{"line 2", "line 7", "line 8", "line 10"});
     REQUIRE(found.skipped.size() == 4);

@@ -33,7 +33,7 @@ public:
         if (chance(3)) add_line("Report" + (chance(2) ? m_delimiter + m_delimiter : ""));
         add_line("id" + m_delimiter + "text" + m_delimiter + "value" + m_row_end);
         for (std::uint64_t id = 0, count = 2 + m_random.below(10); id < count; ++id) {
-            if (chance(5)) add_line(chance(2) ? "" : m_delimiter + m_delimiter);
+            if (chance(5)) add_line(chance(2) ? "" : m_delimiter);
             add_row(id);
         }
         if (chance(3)) bytes.resize(bytes.size() - m_line_end.size());
@@ -87,7 +87,7 @@ TEST_CASE("random CSV tables in random dialects", "[data][csv]") {
         INFO("seed " << seed << ":\n" << file.bytes);
         const std::string path = folder.write("random.csv", file.bytes);
         for (const std::int64_t size : {std::int64_t{1}, static_cast<std::int64_t>(2 + seed), std::int64_t{1} << 20}) {
-            const table found = read_path(path, {.split_bytes = size, .batch_bytes = size});
+            const table found = read_path(path, {.csv = {.quoting = true}, .split_bytes = size, .batch_bytes = size});
             REQUIRE(found.schema == "id: int64, text: string, value: double");
             REQUIRE(found.rows == file.rows);
             REQUIRE(found.positions == file.positions);

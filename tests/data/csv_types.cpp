@@ -28,14 +28,13 @@ TEST_CASE("CSV values that a conversion would damage stay text", "[data][csv]") 
     for (const std::string value : {"007", "+4930123456", "9223372036854775808", "0x1F", "1e999", "01/02/2024"}) {
         check_table("a\n" + value + "\n12\n", "a: string", {value, "12"});
     }
-    check_table("a\n9007199254740993\n0.5\n", "a: string", {"9007199254740993", "0.5"});
+    check_table("a\n9007199254740993\n5e-1\n", "a: string", {"9007199254740993", "5e-1"});
     check_table("a,b\n\"1,2\",x\n\"3,4\",y\n", "a: string, b: string", {"1,2|x", "3,4|y"});
 }
 
 TEST_CASE("CSV nulls", "[data][csv]") {
     check_table("a,b,c\nNA,NA,\nnull,1,\n\"\",\"\",\n,#N/A,\n", "a: string, b: int64, c: null", {"NA|~|~", "null|1|~", "|~|~", "~|~|~"});
     check_table("a,b\n1,\"x\"\n\"2\",", "a: int64, b: string", {"1|x", "2|~"});
-    check_table("a,b\n1,\n2,x\n", "a: int64, b: string", {"1|~", "2|x"}, {.csv = {.sample_bytes = 3}});
 }
 
 TEST_CASE("ambiguous CSV numbers are not guessed", "[data][csv]") {
@@ -52,17 +51,20 @@ TEST_CASE("ambiguous CSV numbers are not guessed", "[data][csv]") {
     check_table("a;b\n1.23.4;x\n", "a: string, b: string", {"1.23.4|x"}, {.csv = {.thousands_separator = '.'}});
 }
 
-TEST_CASE("a stray CSV value is reported", "[data][csv]") {
+TEST_CASE("a CSV column's type holds every value", "[data][csv]") {
     const std::string text = "id,price\n1,2.5\n2,3\n3,about 4\n4,5\n";
-    check_error(text, 4, {"\"about 4\"", "column \"price\"", "double", "column_types", "price=string"});
-    check_table(text, "id: int64, price: string", {"1|2.5", "2|3", "3|about 4", "4|5"}, {.column_types = "PRICE=string"});
-    check_error("a\n1.5\n(2.5)\n3\n", 3, {"\"(2.5)\""});
-    check_table("a\n1\n\"x\ny\"\n3\n", "a: string", {"1", "x\ny", "3"});
-    check_error("a\n2024-01-01\n2024-01-02\n2024-02-30\n2024-01-03\n", 4, {"YYYY-MM-DD"});
-    check_error("a\n2024-01-01 10:00Z\n2024-01-01 11:00Z\n2024-01-01 12:00Z\n2024-01-01 13:00\n", 5, {"with a UTC offset"});
+    check_table(text, "id: int64, price: string", {"1|2.5", "2|3", "3|about 4", "4|5"});
+    check_error(text, 4, {"\"about 4\"", "column \"price\"", "double", "column_types", "price=string"}, {.column_types = "PRICE=double"});
+    check_table("a\n2024-01-01\n2024-01-02\n2024-02-30\n", "a: string", {"2024-01-01", "2024-01-02", "2024-02-30"});
+    check_table("a;b\n1,5;x\n2,5;x\n3.5;x\n", "a: string, b: string", {"1,5|x", "2,5|x", "3.5|x"});
+    check_table("a\n9007199254740993\n0.5\n", "a: decimal128(38, 1)", {"9007199254740993.0", "0.5"});
+    check_table("a\n1000000000.428571428571\n2\n", "a: decimal128(38, 12)", {"1000000000.428571428571", "2.000000000000"});
+    for (const std::string printed : {"0.30000000000000004", "0.10000000000000000555", "1.500000000000000000", "1.234567890123456789e-01"})
+        CHECK(read_text("a\n" + printed + "\n").schema == "a: double");
+    check_error("a\n2024-01-01 10:00Z\n2024-01-01 13:00\n", 3, {"with a UTC offset"}, {.column_types = "a=timestamp[us,tz=UTC]"});
 }
 
-TEST_CASE("a CSV column that changes type after the sample is reported", "[data][csv]") {
+TEST_CASE("the CSV reader changes no value to fit a type that was inferred", "[data][csv]") {
     const settings small{.csv = {.sample_bytes = 4}};
     for (const std::string value : {"2.5", "x", "007", "9223372036854775808"}) {
         check_error("a\n1\n2\n3\n" + value + "\n", 5, {'"' + value + '"', "column \"a\"", "int64", "column_types"}, small);

@@ -14,19 +14,19 @@ namespace io_exact_test {
 using namespace covey_test;
 using namespace covey_test::io;
 
-TEST_CASE("a JSON integer that a double cannot hold is kept or refused", "[data][io]") {
+TEST_CASE("a JSON integer that a double cannot hold is kept", "[data][io]") {
     const temporary_directory folder;
     const std::string id = "1344800117571260417";
     folder.write("two/a.jsonl", "{\"id\":" + id + "}\n");
     folder.write("two/b.jsonl", "{\"id\":2.0}\n");
-    CHECK_THROWS_WITH(rows_at(folder.file("two")), Contains("a.jsonl, line 1") && Contains(id) && Contains("\"id=int64\""));
+    CHECK(rows_at(folder.file("two")) == strings{id, "2.0"});
+    CHECK_THROWS_WITH(scan({.paths = {folder.file("two")}, .column_types = "id=double"}), Contains("a.jsonl, line 1") && Contains(id));
     CHECK(scan({.paths = {folder.file("two")}, .column_types = "id=int64"}).rows() == strings{id, "2"});
     for (const std::string& text :
          {"{\"a\":0.5}\n{\"a\":-" + id + "}\n", "{\"a\":[0.5]}\n{\"a\":[1," + id + "]}\n",
           "{\"a\":{\"b\":1e3}}\n{\"a\":{\"b\":" + id + "}}\n", "{\"a\":1}\n{\"a\":" + std::string(57, '7') + "}\n"}) {
         const std::string path = folder.write("a.jsonl", text);
-        CHECK_THROWS_WITH(rows_at(path), Contains("line 2") && Contains("would round"));
-        CHECK(scan(skipping(at(path))).count() == 1);
+        CHECK_THAT(rows_at(path).at(1), Contains(id) || Contains(std::string(57, '7')));
     }
     const std::string exact = "{\"a\":0.5}\n{\"a\":9007199254740994}\n{\"a\":1.234567890123456789e30}\n{\"a\":123456789012345680000}\n";
     CHECK(scan(at(folder.write("b.jsonl", exact))).count() == 4);
@@ -86,8 +86,8 @@ TEST_CASE("wide JSON objects stay structs, and a map's bad lines are named", "[d
     }
     dense = "{\"m\":{" + dense + "}}\n";
     CHECK(scan(at(folder.write("dense.jsonl", dense + dense + "{\"m\":{\"k1\":1}}\n"))).schema->field(0)->type()->num_fields() == 1500);
-    for (const char* line : {R"({"m":{"a"}})", R"({"m":{"a":1,}})", R"({"m":{]})", R"({"m":{1}})", R"({"m":{"a":1:2}})",
-                             R"({"m":{"a":"x"}})", R"({"m":[{"value":1}]})", R"({"m":[null]})", R"({"m":3})"}) {
+    for (const char* line :
+         {R"({"m":{"a"}})", R"({"m":{"a":1,}})", R"({"m":{]})", R"({"m":{1}})", R"({"m":{"a":1:2}})", R"({"m":{"a":x}})"}) {
         CAPTURE(line);
         const contents found = scan(skipping(at(folder.write("bad.jsonl", sparse + line))));
         CHECK(found.count() == 1200);

@@ -105,7 +105,6 @@ TEST_CASE("a bad JSON line is named, or skipped and listed", "[data][io]") {
                       "null",
                       R"([{"a":1}])",
                       R"({"a":1} null {"a":2})",
-                      R"({"a":"text"})",
                       "{\"a\":\"\xFF\"}",
                       R"({"a":1,"a":2})",
                       R"({"a":)" + std::string(500, '[') + std::string(500, ']') + "}"};

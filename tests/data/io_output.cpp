@@ -108,7 +108,6 @@ TEST_CASE("a resumed write keeps the accepted partitions", "[data][io]") {
     const std::string unaccepted = write_file(killed->stage(0), ids({99}));
 
     CHECK_THROWS_WITH(begin_output({.path = request.path, .resume = true, .fingerprint = "other"}), Contains("different plan"));
-    CHECK_THROWS_WITH(begin_output(request)->set_inputs("other"), Contains("input files have changed"));
     request.layout = "second";
     const auto resumed = begin_output(request);
     CHECK_THROWS_WITH(killed->accept(0, unaccepted, 1), Contains("another write"));
@@ -167,16 +166,16 @@ TEST_CASE("version 1 of the manifest and the resume records is read, and newer v
     CHECK(rows_at(request.path) == strings{"1", "2", "3"});
     CHECK(begin_output(request)->is_committed());
     CHECK_THROWS_AS(begin_output(request)->set_inputs("inputs 2"), data_error);
-    replace_in_file(folder, "done/_covey_manifest.json", "\"version\": 1", "\"version\": 5");
-    CHECK_THROWS_WITH(rows_at(request.path), Contains("_covey_manifest.json") && Contains("version 5"));
-    replace_in_file(folder, "done/_covey_manifest.json", "\"version\": 5", "\"version\": 1e30");
+    replace_in_file(folder, "done/_covey_manifest.json", "\"version\": 1", "\"version\": 6");
+    CHECK_THROWS_WITH(rows_at(request.path), Contains("_covey_manifest.json") && Contains("version 6"));
+    replace_in_file(folder, "done/_covey_manifest.json", "\"version\": 6", "\"version\": 1e30");
     CHECK_THROWS_WITH(rows_at(request.path), Contains("_covey_manifest.json") && Contains("damaged"));
 
     request.path = folder.file("out");
     for (const char* name : {".out_covey_staging/_write.json", ".out_covey_staging/_accepted-2.json"}) {
-        replace_in_file(folder, name, "\"version\": 1", "\"version\": 5");
-        CHECK_THROWS_WITH(begin_output(request), Contains(name) && Contains("version 5"));
-        replace_in_file(folder, name, "\"version\": 5", "\"version\": 1");
+        replace_in_file(folder, name, "\"version\": 1", "\"version\": 6");
+        CHECK_THROWS_WITH(begin_output(request), Contains(name) && Contains("version 6"));
+        replace_in_file(folder, name, "\"version\": 6", "\"version\": 1");
     }
     const auto resumed = begin_output(request);
     CHECK(resumed->layout() == "3 partitions");

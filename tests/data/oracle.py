@@ -4,6 +4,7 @@ Usage: oracle.py DRIVER CHECK FIRST_SEED COUNT [S3_FOLDER], with the Python of `
 """
 
 import concurrent.futures
+import csv
 import datetime
 import io
 import json
@@ -73,6 +74,7 @@ def check_layouts(rng, folder, drivers, _):
     """Hive keys equal DuckDB's for every spelling of a path, and each file is read or listed."""
     values = rng.choice([*KEYS, ["2024-01-03 10:00:00", "2024-01-04T00:00:01.5"], ["2024-01-03", "7"], ["1.5", "true"], [0.5, 2.0, 10.0]])
     is_stored = isinstance(values[0], float)
+    paths = []
     root = folder / rng.choice(["t", "a b", "é", "_t", ".t"])
     visible: list[Path] = []
     hidden: list[Path] = []
@@ -82,7 +84,11 @@ def check_layouts(rng, folder, drivers, _):
         start = rng.choice(["part", "a b", "ü", "x=1", "50%", "_DSC", ".old"]) if i > 0 else "first"
         columns = {"id": [i], "k": pyarrow.array([value], pyarrow.float64())} if is_stored else {"id": [i]}
         path = save(pyarrow.table(columns), root / f"k={text}" / rng.choice(["", "sub", "a/b"]) / f"{start}{i}.parquet")
-        (hidden if start[0] in "._" else visible).append(path)
+        paths.append(path)
+    for path in paths:
+        others = [each for each in path.parent.iterdir() if each.name[0] not in "._"]
+        is_read = path.name[0] not in "._" or (path.name[0] == "_" and (not others or any(each.is_file() for each in others)))
+        (visible if is_read else hidden).append(path)
     (root / "_SUCCESS").touch()
     query = "FROM read_parquet(?, hive_partitioning = ?)"
     expected = pyarrow.table(SQL.execute(query, [[str(each) for each in visible], not is_stored]).arrow())
@@ -190,7 +196,7 @@ def check_delta(rng, folder, drivers, remote):
 
 
 def check_appends(rng, folder, drivers, _):
-    """A repeated append adds only new files, after deltalake has appended, compacted, and replaced the log with a checkpoint."""
+    """A repeated append adds only new files, after deltalake has appended, compacted, vacuumed and replaced the log with a checkpoint."""
     table, model = folder / "table", []
     for step in range(4):
         if step == 0 or rng.random() < 0.5:
@@ -201,11 +207,79 @@ def check_appends(rng, folder, drivers, _):
         deltalake.write_deltalake(table, pyarrow.Table.from_pylist(model[-1:]), mode="append")
         if rng.random() < 0.5:
             deltalake.DeltaTable(table).optimize.compact()
+            deltalake.DeltaTable(table).vacuum(0, dry_run=False, enforce_retention_duration=False, full=True)
         if rng.random() < 0.5:
-            deltalake.DeltaTable(table).create_checkpoint()
-            for commit in sorted((table / "_delta_log").glob("*.json"))[:-1]:
-                commit.unlink()
+            deltalake.DeltaTable(table).alter.set_table_properties({"delta.setTransactionRetentionDuration": "interval 0 seconds"})
+            forget_commits(table)
     same(rows_of(drivers[0].read(table, folder)[0]), rows_of(pyarrow.Table.from_pylist(model)))
+    same(rows_of(polars.read_delta(str(table)).to_arrow()), rows_of(pyarrow.Table.from_pylist(model)))
+    version = deltalake.DeltaTable(table).version()
+    model.append({"id": 50})
+    save(pyarrow.Table.from_pylist(model[-1:]), folder / "in" / "last.parquet")
+    drivers[0].write(folder / "in", table, mode="append", resume=True, **{"as": "delta"})
+    deltalake.DeltaTable(table).restore(version)
+    drivers[0].write(folder / "in", table, mode="append", resume=True, **{"as": "delta"})
+    same(rows_of(drivers[0].read(table, folder)[0]), rows_of(pyarrow.Table.from_pylist(model)))
+
+
+def forget_commits(table):
+    deltalake.DeltaTable(table).create_checkpoint()
+    for commit in sorted((table / "_delta_log").glob("*.json"))[:-1]:
+        commit.unlink()
+
+
+def check_sources(rng, folder, drivers, _):
+    """An append has each row of a Delta table once, whenever deltalake compacts that, and refuses rows that it has updated."""
+    table, out, keys = folder / "table", folder / "out", rng.choice([None, ["k"]])
+    model: list = []
+    for step in range(5):
+        for _ in range(rng.randrange(3) if step else 1):
+            rows = [{"id": len(model) + i, "k": rng.randrange(2)} for i in range(3)]
+            model += rows
+            deltalake.write_deltalake(table, pyarrow.Table.from_pylist(rows), mode="append", partition_by=keys)
+            if rng.random() < 0.5:
+                deltalake.DeltaTable(table).optimize.compact()
+        drivers[0].write(table, out, mode="append", resume=True)
+        if rng.random() < 0.3:
+            forget_commits(table)
+            deltalake.DeltaTable(table).vacuum(0, dry_run=False, enforce_retention_duration=False)
+    deltalake.DeltaTable(table).update({"id": "-1"}, predicate="id = 0")
+    assert "updated" in drivers[0].ask(table, out, mode="append", resume=True)["error"]
+    same(rows_of(drivers[0].read(out, folder)[0]), model)
+
+
+def check_text_tables(rng, folder, drivers, _):
+    """What pandas, Polars, DuckDB and the csv module write is read back equal."""
+    pieces = ["a", "Zoë", " ", "  b", ",", ";", "\t", '"', "\n", "'", "38", "#", "NA x"]
+    makers = {
+        "count": lambda: rng.randrange(-(10**12), 10**12),
+        "score": lambda: rng.uniform(-1, 1) * 10 ** rng.randrange(-9, 12),
+        "flag": lambda: rng.random() < 0.5,
+        "day": lambda: datetime.date(2000, 1, 1) + datetime.timedelta(rng.randrange(9999)),
+        "text": lambda: "".join(rng.choices(pieces, k=rng.randrange(1, 4))),
+    }
+    names = rng.sample(sorted(makers), rng.randrange(1, 6))
+    rows = [{name: None if rng.random() < 0.3 else makers[name]() for name in names} for _ in range(rng.choice([1, 5, 150]))]
+    rows.append({name: "end" if name == "text" else makers[name]() for name in names})  # last rows of nulls are left out
+    table = pyarrow.Table.from_pylist(rows)
+    for writer in ("pandas", "polars", "duckdb", "csv"):
+        delimiter = rng.choice(",\t")
+        path = folder / (writer + (".csv" if delimiter == "," else ".tsv"))
+        if writer == "pandas":
+            pandas.DataFrame(rows, dtype=object).to_csv(path, sep=delimiter, index=False)
+        elif writer == "polars":
+            polars.DataFrame(table).write_csv(path, separator=delimiter)
+        elif writer == "duckdb":
+            SQL.from_arrow(table).write_csv(str(path), sep=delimiter)
+        else:
+            with path.open("w", newline="") as file:
+                csv.writer(file, delimiter=delimiter).writerows([names, *(row.values() for row in rows)])
+        quotes_nulls = names == ["text"] and writer in ("pandas", "csv")  # they write "" to avoid an empty line
+        expected = [{"text": row["text"] or ""} for row in rows] if quotes_nulls else rows
+        (folder / "result.parquet").unlink(missing_ok=True)
+        answer = drivers[0].ask(path, folder / "result.parquet")
+        assert "error" not in answer, (writer, answer, path.read_text()[:500])
+        same(pyarrow.parquet.read_table(folder / "result.parquet").to_pylist(), expected)
 
 
 def check_extensions(rng, folder, drivers, _):

@@ -36,6 +36,8 @@ TEST_CASE("other tools agree on tar shards", "[data][busy]") { run_check("shards
 TEST_CASE("other tools agree on images", "[data][busy]") { run_check("images"); }
 TEST_CASE("other tools agree on local Delta tables", "[data][busy]") { run_check("delta"); }
 TEST_CASE("other tools agree on repeated appends to Delta tables", "[data][busy]") { run_check("appends"); }
+TEST_CASE("other tools agree on appends from Delta tables", "[data][busy]") { run_check("sources"); }
+TEST_CASE("other tools agree on the CSV files that they write", "[data][busy]") { run_check("text_tables"); }
 TEST_CASE("other tools agree on extension types in Delta tables", "[data][busy]") { run_check("extensions"); }
 
 TEST_CASE("other tools agree on Delta tables on S3", "[data][busy][timeout=200]") {

@@ -33,9 +33,13 @@ TEST_CASE("every file under a path is read or listed, apart from markers", "[dat
     for (const std::string& path : {folder.path(), folder.file("**/*.txt")}) {
         CHECK(peers[0].run(data::read_binary(path).count(options)) == 3);
         CHECK(names_of(statistics.ignored) == strings{".c.txt", "pipe.txt"});
-        CHECK(peers[0].run(data::read_text(path).count(options)) == 1);
-        CHECK(names_of(statistics.ignored) == strings{".c.txt", "_DSC2.txt", "_raw", "pipe.txt"});
+        CHECK(peers[0].run(data::read_text(path).count(options)) == 2);
+        CHECK(names_of(statistics.ignored) == strings{".c.txt", "_raw", "pipe.txt"});
     }
+    CHECK(peers[0].run(data::read_text(strings{folder.path(), folder.file("a.txt"), folder.file("*.txt")}).count(options)) == 2);
+    folder.write("_schema.json", "{}");
+    CHECK(peers[0].run(data::read(folder.path()).count(options)) == 2);
+    fs::remove(folder.file("_schema.json"));
     fs::create_symlink("gone", folder.file("link.txt"));
     for (const std::string& path : {folder.path(), folder.file("*.txt")}) {
         CHECK_THAT(failure_of(peers[0], data::read_binary(path).count()), Contains("link.txt") && Contains("symbolic link"));

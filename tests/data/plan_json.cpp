@@ -13,39 +13,45 @@ using Catch::Contains;
 using data::col;
 using io::strings;
 
-TEST_CASE("the JSON records of the minority are the bad ones, wherever they are", "[data]") {
+TEST_CASE("JSON values of different kinds become their text, wherever they are", "[data]") {
     const temporary_directory folder;
     const strings kinds{"1", R"("n/a")", "true", "[1]", R"({"a":1})"};
     covey_test::run_seeds(20, [&](std::uint64_t seed) {
         covey::random_source random(seed);
         const std::size_t usual = random.below(kinds.size());
         const bool is_nested = random.chance(0.5);
+        const std::uint64_t odd_line = random.below(60);
         std::string text;
-        strings bad_lines;
-        for (int line = 1; line <= 60; ++line) {
-            const bool is_bad = line == 1 || (line % 20 == 0 && random.chance(0.5));
-            const std::string& value = kinds[is_bad ? (usual + 1 + random.below(kinds.size() - 1)) % kinds.size() : usual];
-            const std::string member = is_bad || line % 5 == 2 ? "\"x\": " + value : line % 2 == 0 ? R"("x":null)" : R"("y":"}")";
-            text += is_nested ? R"({"o":[{)" + member + "}]}\n" : "{" + member + "}\n";
-            if (is_bad) bad_lines.push_back("line " + std::to_string(line));
+        strings expected;
+        for (std::uint64_t line = 0; line < 60; ++line) {
+            const std::string& value = kinds[line == odd_line ? (usual + 1 + random.below(kinds.size() - 1)) % kinds.size() : usual];
+            text += is_nested ? R"({"o":[{"x": )" + value + "}]}\n" : R"({"x": )" + value + " }\n";
+            expected.push_back(value == kinds[1] ? "n/a" : value);
         }
         CAPTURE(text);
-        const std::string path = folder.write("a.jsonl", text);
-        CHECK(io::scan(io::skipping(io::at(path))).skipped_positions() == bad_lines);
-        CHECK_THROWS_WITH(io::rows_at(path), Contains("line 1: "));
+        io::contents found = io::scan(io::at(folder.write("a.jsonl", text)));
+        if (is_nested) {
+            const auto lists = std::static_pointer_cast<arrow::ListArray>(found.whole()->column(0));
+            found.batches = {io::value_of(arrow::RecordBatch::FromStructArray(lists->values()))};
+        }
+        CHECK(found.rows() == expected);
     });
-    const std::string typed = folder.write("b.jsonl", "{\"n\":\"n/a\"}\n{\"n\":2}\n{\"n\":3}\n");
-    CHECK(io::scan(io::skipping(io::with_row_type(typed, {arrow::field("n", arrow::int64(), false)}))).rows() == strings{"2", "3"});
+    const std::string typed = folder.write("b.jsonl", "{\"n\":\"n/a\"}\n{\"n\":2}\n{\"N\":3}\n");
+    CHECK(io::scan(io::skipping(io::with_row_type(typed, {arrow::field("n", arrow::int64())}))).rows() == strings{"2", "3"});
+    CHECK(io::describe(*io::scan(io::at(folder.write("c.jsonl", R"({"a":[1,"x",null]})"))).schema) == "a: list<item: string>");
+    CHECK(io::rows_at(folder.write("d.jsonl", "{\"v\":2.5}\n{\"v\":1000000000.428571428571}\n")) ==
+          strings{"2.5", "1000000000.428571428571"});
 }
 
-TEST_CASE("the whole JSON file outvotes its sample and its first chunk", "[data]") {
+TEST_CASE("a JSON type holds the values after the sample and the first chunk", "[data]") {
     group peers(1);
     const temporary_directory folder;
     std::string text = "{\"n\":\"n/a\"}\n";
     for (int i = 0; i < 9; ++i) text.append(R"({"pad":")").append(1'000'000, 'x').append("\"}\n");
     text += "{\"n\":1}\n{\"n\":2}\n";
-    const auto rows = data::read(folder.write("a.jsonl", text), {.on_bad_input = data::bad_input::skip});
-    CHECK(peers[0].run(rows.filter(col("n") > 0).select("n").as<std::int64_t>().collect()) == numbers{1, 2});
+    const auto rows = data::read(folder.write("a.jsonl", text)).filter(!col("n").is_null()).select("n");
+    CHECK(peers[0].run(rows.as<std::string>().collect()) == strings{"n/a", "1", "2"});
+    CHECK_THAT(failure_of(peers[0], rows.sort("n").count()), Contains("n=string"));
 }
 
 TEST_CASE("objects are exploded in the same way as structs, as maps and as declared maps", "[data]") {
@@ -75,7 +81,7 @@ TEST_CASE("objects are exploded in the same way as structs, as maps and as decla
         text += "}}\n";
     }
     const std::string many = folder.write("many.jsonl", text);
-    CHECK_THROWS_WITH(entries(many, ""), Contains("line 1: ") && Contains("m=map<string,string>"));
+    CHECK(entries(many, "").size() == 6300);
     CHECK(entries(many, "m=map<string,string>").size() == 6300);
 }
 

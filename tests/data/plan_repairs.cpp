@@ -101,7 +101,7 @@ TEST_CASE("a resumed write does not add other columns to its finished partitions
     const temporary_directory folder;
     const auto resume = [&](std::vector<std::string> parts, const char* column) {
         const auto output = io::begin_output({.path = folder.file("out"), .resume = true, .fingerprint = "plan"});
-        output->set_parts("inputs", std::move(parts));
+        output->set_parts(std::move(parts));
         output->set_columns(io::row_type({arrow::field(column, arrow::int64())}));
         io::write_partition(*output, 0, io::ids({1}));
     };

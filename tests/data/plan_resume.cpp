@@ -80,12 +80,14 @@ TEST_CASE_METHOD(fixture, "a resumed write notices other arguments, captures and
         failing_row = 9;
         CHECK_THROWS_WITH(cost(plan_of(kind, 2).write_parquet(path, {.resume = true})), Contains("interrupted"));
         failing_row = -1;
-        CHECK_THAT(stderr_of([&] { cost(plan_of(kind, 3).write_parquet(path, {.resume = true})); }),
-                   Contains("other functions or arguments"));
+        CHECK_THAT(failure_of(peers[0], plan_of(kind, 3).write_parquet(path, {.resume = true})),
+                   Contains("cannot resume") && Contains("`if_changed`"));
+        CHECK(cost(plan_of(kind, 3).write_parquet(path, {.resume = true, .if_changed = data::changed_write::restart})) == 10);
         CHECK(stored(path) == second);
         CHECK(cost(plan_of(kind, 3).write_parquet(path, {.resume = true})) == 0);
-        CHECK_THAT(failure_of(peers[0], plan_of(kind, 2).write_parquet(path, {.resume = true})), Contains("other functions or arguments"));
-        cost(plan_of(kind, 2).write_parquet(path, {.overwrite = true, .resume = true}));
+        CHECK_THAT(failure_of(peers[0], plan_of(kind, 2).write_parquet(path, {.resume = true})), Contains("`overwrite`"));
+        for (int repeat = 0; repeat < 2; ++repeat)
+            CHECK(cost(plan_of(kind, 2).write_parquet(path, {.overwrite = true, .resume = true})) == 10);
         CHECK(stored(path).back() == 18);
     }
     const auto after_storing = [&](std::int64_t factor) { return peers[0].run(plan_of(0, factor).materialize()); };
@@ -93,7 +95,7 @@ TEST_CASE_METHOD(fixture, "a resumed write notices other arguments, captures and
     CHECK(stored(out).back() == 27);
 }
 
-TEST_CASE_METHOD(fixture, "padding in a capture is no change, and an object as an argument gets a warning", "[data]") {
+TEST_CASE_METHOD(fixture, "padding in a capture is no change", "[data]") {
     struct padded {
         char small;
         std::int64_t factor;
@@ -106,15 +108,9 @@ TEST_CASE_METHOD(fixture, "padding in a capture is no change, and an object as a
         const auto plan = data::range(10).map([settings](std::int64_t n) { return scaled(n, settings.factor); });
         CHECK(cost(plan.write_delta(out, {.resume = true, .append = true})) == (filler == 0 ? 10 : 0));
     }
-    const auto write = [&] {
-        const auto keep = [](std::int64_t n, const covey::object<int>&) { return n; };
-        cost(data::range(10).map(keep, peers[0].run(covey::put(1))).write_parquet(out + "2", {.resume = true}));
-    };
-    write();
-    CHECK_THAT(stderr_of(write), Contains("cannot be compared"));
 }
 
-TEST_CASE("version 4 of the resume records is read, and another program gets a warning", "[data]") {
+TEST_CASE("version 4 of the resume records is read, and another program continues them only if it is told to", "[data]") {
     const temporary_directory folder;
     const std::string samples = covey_test::in_bin_dir("../corpus/samples");
     const std::string first = "1024 1 5 6 0";
@@ -125,63 +121,44 @@ TEST_CASE("version 4 of the resume records is read, and another program gets a w
                                .fingerprint = "plan 4",
                                .code = {"2", "12", "21"}};
     fs::copy(samples + "/staging_v4", folder.file(".out_covey_staging"));
+    CHECK_THROWS_WITH(io::begin_output(request), Contains("another program"));
+    request.if_changed = data::changed_write::keep;
     const auto resumed = io::begin_output(request);
-    resumed->compare_inputs({"inputs 4"});
-    resumed->set_parts("inputs 4", {first, second}, " 0");
+    resumed->set_parts({first, second}, " 0");
     CHECK(resumed->finished() == std::map<std::size_t, std::int64_t>{{1, 2}});
     CHECK(resumed->skipped_earlier() == io::skipped_counts{{1, 3}});
-    CHECK_THAT(resumed->take_warnings().at(0), Contains("the program has changed"));
     io::write_partition(*resumed, 0, io::ids({1}));
     resumed->commit();
     CHECK(io::rows_at(request.path) == strings{"1", "2", "3"});
 
     request.path = folder.file("done");
     fs::copy(samples + "/committed_receipts", request.path, fs::copy_options::recursive);
-    const auto extended = io::begin_output(request);
-    extended->compare_inputs({"more inputs"});
-    extended->set_parts("more inputs", {first, "1024 1 3 4 0", second}, " 0");
-    CHECK(extended->finished().size() == 2);
-    CHECK_THAT(extended->take_warnings().at(0), Contains("the program has changed"));
-    io::write_partition(*extended, 1, io::ids({9}));
-    extended->commit();
-    CHECK(io::rows_at(request.path) == strings{"1", "9", "2", "3"});
+    CHECK(io::begin_output(request)->is_committed());
+    CHECK(io::rows_at(request.path) == strings{"1", "2", "3"});
 }
 
-TEST_CASE_METHOD(fixture, "a repeated append adds nothing, whoever has written in between", "[data]") {
+TEST_CASE_METHOD(fixture, "a finished write is left alone or refused, and only `overwrite` computes it again", "[data]") {
+    const auto plan = data::read<std::int64_t>(folder.file("in")).map(covey::fn<scaled>, std::int64_t{1}).skip_errors();
     for (const auto write : {&data::dataset<std::int64_t>::write_delta, &data::dataset<std::int64_t>::write_parquet}) {
         fs::remove_all(out);
-        const auto append = [&](const data::dataset<std::int64_t>& plan, bool resumes = true) {
-            cost((plan.*write)(out, {.resume = resumes, .append = true}));
-        };
-        for (int round = 0; round < 2; ++round) {
-            append(data::from_rows(numbers{1}));
-            append(data::range(2).map(covey::fn<scaled>, std::int64_t{5}));
-            append(data::range(2).map(covey::fn<scaled>, std::int64_t{6}));
-            append(data::range(2).map(covey::fn<negated>, std::int64_t{6}));
-            append(data::from_rows(numbers{2}));
-            append(data::range(1), false);
-        }
-        CHECK(sorted(stored(out)) == numbers{-6, 0, 0, 0, 0, 0, 1, 2, 5, 6});
+        fs::remove_all(folder.file("in"));
+        add_file(0);
+        failing_row = 5;
+        CHECK(cost((plan.*write)(out, {.resume = true})) == 9);
+        failing_row = -1;
+        CHECK_THAT(failure_of(peers[0], (plan.*write)(out, {.resume = true})), Contains("lacks rows that have failed"));
+        CHECK(cost((plan.*write)(out, {.resume = true, .if_changed = data::changed_write::keep})) == 0);
+        for (int repeat = 0; repeat < 2; ++repeat) CHECK(cost((plan.*write)(out, {.overwrite = true, .resume = true})) == 10);
+        CHECK_THAT(stderr_of([&] { CHECK(cost((plan.*write)(out, {.resume = true})) == 0); }), Contains("is finished"));
+        add_file(1);
+        CHECK_THAT(failure_of(peers[0], (plan.*write)(out, {.resume = true})),
+                   Contains("input files have changed") && Contains("`new_files_only`"));
+        CHECK(cost((plan.*write)(out, {.resume = true, .append = true, .new_files_only = true})) == 10);
+        CHECK(sorted(stored(out)) == first_numbers(20));
     }
-}
-
-TEST_CASE("a rebuilt program does not repeat an append", "[data]") {
-    const temporary_directory folder;
-    const auto appends = [&](const io::code_identity& code, const char* fingerprint = "plan") {
-        const auto output =
-            io::begin_output({.path = folder.file("out"), .resume = true, .fingerprint = fingerprint, .append = true, .code = code});
-        output->compare_inputs({"inputs"});
-        if (output->is_committed()) return output->take_warnings().back();
-        output->set_parts("inputs", {"1:0/1"});
-        io::write_partition(*output, 0, io::ids({1}));
-        output->commit();
-        return std::string("yes");
-    };
-    CHECK(appends({"old", "lambda1", "0"}) == "yes");
-    CHECK(appends({}, "other plan") == "yes");
-    CHECK_THAT(appends({"new", "lambda2", "0"}), Contains("the program has changed"));
-    CHECK(appends({"old", "lambda2", "0"}) == "yes");
-    CHECK(appends({"new", "lambda2", "1"}) == "yes");
+    cost(plan.write_parquet(out + "2", {.resume = true}));
+    fs::remove(out + "2/part-00000.parquet");
+    CHECK_THAT(failure_of(peers[0], plan.write_parquet(out + "2", {.resume = true})), Contains("missing") && Contains("`overwrite`"));
 }
 
 void check_gained_files(fixture& with, const std::string& root) {
@@ -189,11 +166,8 @@ void check_gained_files(fixture& with, const std::string& root) {
     const auto plan =
         data::read<std::int64_t>(with.folder.file("in")).map(covey::fn<scaled>, std::int64_t{1}).with_column("key", col("value") % 2);
     const std::vector<std::pair<decltype(&plan_type::write_parquet), data::write_options>> writes{
-        {&plan_type::write_parquet, {.resume = true}},
-        {&plan_type::write_csv, {.overwrite = true, .resume = true, .partition_by = "key"}},
+        {&plan_type::write_csv, {.resume = true, .append = true, .partition_by = "key"}},
         {&plan_type::write_parquet, {.resume = true, .append = true}},
-        {&plan_type::write_delta, {.resume = true}},
-        {&plan_type::write_delta, {.overwrite = true, .resume = true}},
         {&plan_type::write_delta, {.resume = true, .append = true, .partition_by = "key"}}};
     const auto write_all = [&](std::int64_t expected_cost) {
         const numbers expected = with.peers[0].run(data::read<std::int64_t>(with.folder.file("in")).collect());
@@ -208,58 +182,40 @@ void check_gained_files(fixture& with, const std::string& root) {
     for (const int number : {0, 5, 99}) with.add_file(number);  // before, within and after the partitions
     write_all(30);
     write_all(0);
-    with.add_file(7);
-    write_all(10);
 
     with.add_file(4, 9);
     for (std::size_t i = 0; i < writes.size(); ++i) {
         CAPTURE(i);
-        const std::string outcome = failure_of(with.peers[0], (plan.*writes[i].first)(root + std::to_string(i), writes[i].second));
-        CHECK_THAT(outcome, Contains(writes[i].second.overwrite ? "no failure" : "input files have changed"));
-        CHECK(with.stored(root + std::to_string(i)).size() == (writes[i].second.overwrite ? 229U : 230U));
+        CHECK_THAT(failure_of(with.peers[0], (plan.*writes[i].first)(root + std::to_string(i), writes[i].second)),
+                   Contains("1004.csv") && Contains("has changed"));
+        CHECK(with.stored(root + std::to_string(i)).size() == 220);
     }
 }
 
-TEST_CASE_METHOD(fixture, "a complete write whose folder has gained files computes only those", "[data]") {
-    check_gained_files(*this, out);
-}
+TEST_CASE_METHOD(fixture, "an append whose folder has gained files computes only those", "[data]") { check_gained_files(*this, out); }
 
-TEST_CASE_METHOD(fixture, "a write to S3 whose folder has gained files computes only those", "[data][long][waits][timeout=400]") {
+TEST_CASE_METHOD(fixture, "an append to S3 whose folder has gained files computes only those", "[data][long][waits][timeout=400]") {
     if (const std::string why = covey_test::s3_server::unavailable(); !why.empty()) return covey_test::skip(why);
     const covey_test::s3_server server;
     check_gained_files(*this, covey_test::s3_server::uri("gained"));
 }
 
-TEST_CASE_METHOD(fixture, "the extension of a write can be interrupted, and can follow another writer", "[data]") {
+TEST_CASE_METHOD(fixture, "a later append can be interrupted, and can follow another writer", "[data]") {
     const auto plan = data::read<std::int64_t>(folder.file("in")).map(covey::fn<scaled>, std::int64_t{1});
-    const auto write = [&](bool appends) {
-        return appends ? plan.write_delta(out + "t", {.resume = true, .append = true}) : plan.write_parquet(out, {.resume = true});
-    };
-    for (int number = 0; number < 4; ++number) add_file(number);
-    for (const bool appends : {false, true}) cost(write(appends));
-    cost(data::from_rows(numbers{200}).write_delta(out + "t", {.append = true}));
-    for (int number = 4; number < 20; ++number) add_file(number);
-    for (const bool appends : {false, true}) {
+    for (const auto write : {&data::dataset<std::int64_t>::write_delta, &data::dataset<std::int64_t>::write_parquet}) {
+        fs::remove_all(out);
+        fs::remove_all(folder.file("in"));
+        for (int number = 0; number < 4; ++number) add_file(number);
+        cost((plan.*write)(out, {.resume = true, .append = true}));
+        cost((data::from_rows(numbers{200}).*write)(out, {.append = true}));
+        for (int number = 4; number < 20; ++number) add_file(number);
         failing_row = 199;
-        CHECK_THROWS_WITH(cost(write(appends)), Contains("interrupted"));
-        CHECK(stored(appends ? out + "t" : out).size() == (appends ? 41U : 40U));
+        CHECK_THROWS_WITH(cost((plan.*write)(out, {.resume = true, .append = true})), Contains("interrupted"));
+        CHECK(stored(out).size() == 41);
         failing_row = -1;
-        CHECK(cost(write(appends)) < 160);
+        CHECK(cost((plan.*write)(out, {.resume = true, .append = true})) < 160);
+        CHECK(sorted(stored(out)) == first_numbers(201));
     }
-    CHECK(stored(out) == first_numbers(200));
-    CHECK(sorted(stored(out + "t")) == first_numbers(201));
-
-    // A new column changes no partition that leaves it out. A new type changes none that is appended, but must fit the table.
-    const auto untyped = data::read(folder.file("in")).select("value");
-    cost(untyped.write_delta(out + "t", {.resume = true, .append = true}));
-    cost(data::from_rows(numbers{201}).write_delta(out + "t", {.append = true}));
-    folder.write("in/0.csv", "value,more\n1,2\n");
-    cost(untyped.write_delta(out + "t", {.resume = true, .append = true}));
-    CHECK(stored(out + "t").size() == 403);
-    cost(data::from_rows(numbers{202}).write_delta(out + "t", {.append = true}));
-    folder.write("in/1.csv", "value\n1.5\n");
-    CHECK_THAT(failure_of(peers[0], untyped.write_delta(out + "t", {.resume = true, .append = true})), Contains("1.5"));
-    CHECK(stored(out + "t").size() == 404);
 }
 
 TEST_CASE_METHOD(fixture, "a resumed write with partition_by keeps the calls of its model", "[data]") {

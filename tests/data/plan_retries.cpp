@@ -74,7 +74,7 @@ TEST_CASE("skip_errors has a limit for the whole run, and for all runs of a resu
     }
 }
 
-TEST_CASE("a run in which every row fails does not replace the output", "[data]") {
+TEST_CASE("a run in which every row fails writes nothing", "[data]") {
     group peers(1);
     const temporary_directory folder;
     for (const char* name : {"out", "out.parquet", "table"}) {
@@ -89,7 +89,9 @@ TEST_CASE("a run in which every row fails does not replace the output", "[data]"
              {kinds[0].skip_errors().select("value"), kinds[4].skip_errors().aggregate(data::count()),
               data::read(folder.write("bad.jsonl", "{\"a\":\n"), {.on_bad_input = data::bad_input::skip}).with_column("b", 1)}) {
             CAPTURE(name, plan.explain());
-            CHECK_THAT(outcome(plan), Contains("not replaced") && Contains("every row was skipped"));
+            CHECK_THAT(outcome(plan), Contains("every row was skipped"));
+            CHECK_THAT(failure_of(peers[0], (plan.*write)(folder.file(std::string("new-") + name), {})), Contains("every row was skipped"));
+            CHECK(!std::filesystem::exists(folder.file(std::string("new-") + name)));
             CHECK(peers[0].run(data::read<std::int64_t>(path).collect()) == first_numbers(3));
         }
         fail_rows(1, 400, 1, 1000);

@@ -120,7 +120,7 @@ TEST_CASE("version 3 of the resume records is read", "[data]") {
     const auto resumed = io::begin_output(
         {.path = folder.file("out"), .how = {.format = data::file_format::json_lines}, .resume = true, .fingerprint = "plan 3"});
     CHECK(resumed->finished_parts() == strings{"1024 1 5 6"});
-    resumed->set_parts("inputs", {"1024 1 3 4", "1024 1 5 6"});
+    resumed->set_parts({"1024 1 3 4", "1024 1 5 6"});
     CHECK(resumed->finished() == std::map<std::size_t, std::int64_t>{{1, 2}});
     io::write_partition(*resumed, 0, io::ids({1}));
     resumed->commit();
@@ -132,7 +132,6 @@ std::unique_ptr<io::output_transaction> stage_rows(io::output_request request, c
     request.how.format = data::file_format::delta;
     io::adopt_format(request);
     auto output = io::begin_output(request);
-    if (output->is_committed()) return output;
     const auto writer = io::open_writer(request.how, output->stage(0), rows->schema(), 0);
     writer->write(rows);
     writer->finish();
@@ -157,18 +156,6 @@ TEST_CASE("appends to a Delta table overlap, also with its creation and with new
     CHECK_THROWS_WITH(other_type->commit(), Contains("another writer"));
     CHECK(sorted(io::rows_at(out)) == strings{"1|null", "2|null", "3|new"});
     CHECK_THAT(failure_of(peers[0], wider.write_parquet(folder.file("p"), {.append = true, .add_columns = true})), Contains("Delta"));
-}
-
-TEST_CASE("a Delta append that was killed after its commit is not repeated, whoever has appended since", "[data]") {
-    const temporary_directory folder;
-    const io::output_request request{.path = folder.file("in/t"), .resume = true, .fingerprint = "plan", .append = true};
-    const auto killed = stage_rows(request, io::ids({1}));
-    const std::string staging = folder.file("in/" + io::names_in(folder.file("in")).at(0));
-    fs::copy(staging, folder.file("before"));
-    killed->commit();
-    fs::rename(folder.file("before"), staging);
-    stage_rows({.path = request.path, .append = true}, io::ids({2}))->commit();
-    CHECK(stage_rows(request, io::ids({1}))->is_committed());
 }
 
 TEST_CASE("the staging folder of a killed Delta write is removed after a week", "[data]") {

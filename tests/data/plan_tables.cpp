@@ -51,7 +51,7 @@ void check_appending(covey::peer& self, const std::string& folder) {
         self.run(write(first_sales(), {.append = true}));
         self.run(write(first_sales().limit(0), {.append = true}));
         for (int repeat = 0; repeat < 2; ++repeat)
-            self.run(write(more_sales().select("day", "id", "_shop"), {.resume = true, .append = true}));
+            self.run(write(more_sales().select("day", "id", "_shop"), {.resume = true, .append = true, .feed = "more"}));
         CHECK(stored() == all_sales);
 
         CHECK_THAT(failure_of(self, write(more_sales(), {})), Contains("already exists") && Contains("`append`"));
@@ -125,7 +125,7 @@ TEST_CASE("an interrupted partitioned append is invisible, and adds its rows onc
         fs::copy(staging, folder.file("before"));
         resumed->commit();
         fs::rename(folder.file("before"), staging);  // as if killed before the cleanup
-        CHECK(io::begin_output(request)->is_committed());
+        CHECK(io::begin_output(request)->finished().empty());
         CHECK(contents(peers[0], data::read(out)) == contents(peers[0], plan.union_with(plan)));
     }
 }

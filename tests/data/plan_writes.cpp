@@ -140,26 +140,21 @@ TEST_CASE("a write is not resumed with other values, options or aggregates", "[d
     check_refused(data::range(3).aggregate(data::min("value").as("r")), data::range(3).aggregate(data::max("value").as("r")));
 }
 
-TEST_CASE("the writes of the first release are resumed, or start over if their partitions may differ", "[data]") {
+TEST_CASE("the writes of the first release stay, and those that it has begun start over once the user says so", "[data]") {
     group peers(2);
     const temporary_directory folder;
     std::filesystem::copy(covey_test::in_bin_dir("../corpus/samples/writes_engine1"), folder.path(),
                           std::filesystem::copy_options::recursive);
-    data::run_statistics statistics;
-    const data::write_options options{.resume = true, .run = {.statistics = &statistics}};
+    const data::write_options options{.resume = true};
     for (const auto& each : covey_test_earlier::plans()) {
         const std::string out = folder.file(each.first);
         CAPTURE(out);
         REQUIRE(std::filesystem::exists(folder.file("." + each.first + "_covey_staging/_accepted-0.json")));
-        for (const std::string& path : {out, out + "_done"}) {
-            CHECK_THAT(failure_of(peers[0], each.second.limit(1).write_json_lines(path, options)), Contains("different plan"));
-        }
-        covey_test_earlier::fails_at_end = true;
-        peers[0].run(each.second.write_json_lines(out + "_done", options));  // it is complete, so nothing runs
-        covey_test_earlier::fails_at_end = false;
-        peers[0].run(each.second.write_json_lines(out, options));
-        CHECK((statistics.resumed_partitions > 0) == (each.first == "plain"));
-        CHECK(peers[0].run(data::read<std::int64_t>(out).collect()) == first_numbers(8));
+        for (const std::string& path : {out, out + "_done"})
+            CHECK_THAT(failure_of(peers[0], each.second.write_json_lines(path, options)), Contains("different plan"));
+        peers[0].run(each.second.write_json_lines(out, {.resume = true, .if_changed = data::changed_write::restart}));
+        for (const std::string& path : {out, out + "_done"})
+            CHECK(peers[0].run(data::read<std::int64_t>(path).collect()) == first_numbers(8));
     }
 }
 

@@ -83,7 +83,7 @@ inline std::vector<query> queries(const std::string& folder) {
     std::vector<query> all;
     all.push_back({lineitem.filter(col("l_shipdate") <= data::expression("1998-12-01").cast("date") - std::chrono::days(90))
                        .with_column("net", net)
-                       .with_column("charge", net * (1 + col("l_tax")))
+                       .with_column("charge", col("net") * (1 + col("l_tax")))
                        .group_by("l_returnflag", "l_linestatus")
                        .aggregate(sum("l_quantity"), sum("l_extendedprice"), sum("net"), sum("charge"), data::mean("l_quantity").as("q"),
                                   data::mean("l_extendedprice").as("p"), data::mean("l_discount").as("d"), data::count())

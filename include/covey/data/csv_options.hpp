@@ -2,6 +2,7 @@
 #pragma once
 
 #include <cstdint>
+#include <optional>
 
 namespace covey::data {
 
@@ -23,7 +24,7 @@ enum class csv_header : std::uint8_t {
 
 /// What a CSV row without any value means. An empty line is such a row only in a file with one column.
 enum class csv_empty_rows : std::uint8_t {
-    automatic,  ///< `keep` if every column name is quoted, as in covey's output; otherwise `skip`
+    automatic,  ///< a row of nulls, unless only such rows follow it and a column name is unquoted
     skip,       ///< it is left out
     keep,       ///< it is a row of nulls
 };
@@ -37,15 +38,16 @@ struct csv_read_options {
     csv_header header = csv_header::automatic;              ///< whether there are column names
     std::int32_t skip_lines = -1;                           ///< lines above the table; a negative number detects them
     csv_empty_rows empty_rows = csv_empty_rows::automatic;  ///< what rows without any value mean
-    bool quoting = true;                                    ///< if false, '"' is an ordinary character
-    bool keep_spaces = false;                               ///< keeps the spaces around column names and unquoted text
-    std::int64_t sample_bytes = 16 << 20;                   ///< types are inferred from about this much of each file
-    std::int64_t record_bytes_max = 16 << 20;               ///< a longer record is bad input; at most 1 GiB
+    std::optional<bool> quoting{};         ///< if false, '"' is an ordinary character. Unset, a tab-separated file must show which it is
+    bool keep_spaces = false;              ///< keeps the spaces around column names and unquoted text, even if the header has some
+    std::int64_t sample_bytes = 16 << 20;  ///< decimal points and unnamed columns are found in about this much of each file
+    std::int64_t record_bytes_max = 16 << 20;  ///< a longer record is bad input; at most 1 GiB
+    bool trim_spaces = false;                  ///< removes the spaces around unquoted text, even if the header has none
 };
 
 /// The dialect of CSV output.
 struct csv_write_options {
-    char delimiter = ',';           ///< separates fields
+    char delimiter = 0;             ///< separates fields; 0 is a tab in a .tsv file, and otherwise a comma
     bool spreadsheet_safe = false;  ///< adds a byte order mark, and puts ' before text that a spreadsheet would run as a formula
 };
 

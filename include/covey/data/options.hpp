@@ -54,6 +54,13 @@ struct run_options {
 };
 static_assert(std::is_trivially_destructible_v<run_options>);
 
+/// What a write with `resume` does with the work of an earlier run that had another plan, program, Python code or arguments.
+enum class changed_write : std::uint8_t {
+    refuse,   ///< it throws data_error
+    keep,     ///< it keeps that work, provided that the plan is the same
+    restart,  ///< it discards unfinished work
+};
+
 /// Options of the `write` operations, which copy the strings.
 struct write_options {
     bool overwrite = false;         ///< replaces an existing dataset when the new one is complete
@@ -65,7 +72,10 @@ struct write_options {
     option_text partition_by{};     ///< columns such as "year,month", whose values become folders named `key=value`
     bool add_columns = false;       ///< an append to a Delta table adds the columns that the table lacks
     bool keep_partitioning = true;  ///< without `partition_by`, an overwrite of a Delta table keeps the table's partition columns
-    bool new_files_only = false;    ///< an `append` with `resume` also leaves out the files that appends with other plans have added
+    bool new_files_only =
+        false;           ///< an `append` with `resume` goes on after another write or plan, with the files that those have not read
+    option_text feed{};  ///< names an `append` with `resume`, which then has a ledger of its own
+    changed_write if_changed = changed_write::refuse;  ///< for `resume`
 };
 static_assert(std::is_trivially_destructible_v<write_options>);
 

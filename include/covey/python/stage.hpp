@@ -4,7 +4,6 @@
 #include <covey/data/ipc.hpp>
 #include <covey/data/options.hpp>
 #include <covey/python/call.hpp>
-#include <covey/python/detail/named_files.hpp>
 #include <covey/python/detail/own_process.hpp>
 
 #include <memory>
@@ -38,14 +37,8 @@ public:
         co_return data::from_ipc({output->data(), output->size()}, output);
     }
     template <class... Args>
-    static std::string source_version(std::string_view type, const Args&... args) {
-        std::string text = detail::source_of(type);
-        text += detail::stamps_in(text);
-        [[maybe_unused]] const auto add = [&text]<class Arg>(const Arg& arg) {
-            if constexpr (std::is_convertible_v<const Arg&, std::string_view>) text += detail::stamp_of(arg);
-        };
-        (add(args), ...);
-        return text;
+    static std::string source_version(std::string_view type, const Args&... /*args*/) {
+        return detail::source_of(type);
     }
     /// @}
 

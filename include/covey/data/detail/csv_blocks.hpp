@@ -19,10 +19,10 @@ namespace covey::data::detail::csv {
 
 inline constexpr std::int64_t block_bytes_max = 1 << 20;
 
-inline arrow::csv::ParseOptions parse_options(char delimiter, const csv_read_options& options) {
+inline arrow::csv::ParseOptions parse_options(char delimiter, bool quoting) {
     arrow::csv::ParseOptions parse;
     parse.delimiter = delimiter;
-    parse.quoting = options.quoting;
+    parse.quoting = quoting;
     parse.newlines_in_values = true;
     return parse;
 }
@@ -39,8 +39,9 @@ class block_reader {
 public:
     block_reader(const split& part, const dialect& format, const csv_read_options& options, std::int64_t block_bytes)
         : m_input(open(part, format)),
-          m_chunker(arrow::csv::MakeChunker(parse_options(format.delimiter, options))),
-          m_delimiter(format.delimiter),
+          m_chunker(arrow::csv::MakeChunker(parse_options(format.delimiter, format.quoting))),
+          m_format(format),
+          m_drops_last_rows(!format.keep_last_empty_rows && part.end == part.file.size),
           m_record_max(static_cast<std::size_t>(options.record_bytes_max)),
           m_block_bytes(std::min(static_cast<std::size_t>(std::clamp<std::int64_t>(block_bytes, 1, block_bytes_max)), m_record_max)),
           m_to_skip(format.seekable ? 0 : static_cast<std::size_t>(part.begin)),
@@ -91,13 +92,37 @@ private:
             m_to_skip -= skipped;
             const std::string_view piece = std::string_view(m_piece).substr(skipped);
             m_bytes_read += static_cast<std::int64_t>(piece.size());
+            const std::size_t held = m_held.size();
             if (m_filter) {
-                m_filter->append(piece, m_text);
+                m_filter->append(piece, m_held);
             } else {
-                m_text += piece;
+                m_held += piece;
             }
+            const std::size_t ready = m_ended ? without_last_rows() : without_blank_end(held);
+            m_has_text = m_has_text || ready != 0;
+            m_text.append(m_held, 0, ready);
+            m_held.erase(0, ready);
             if (m_ended && !m_text.empty() && !is_line_end(m_text.back())) m_text += '\n';
         }
+    }
+
+    /// Returns how much of the held text comes before what may be the file's last, empty rows. The first `blank` bytes may be those.
+    std::size_t without_blank_end(std::size_t blank) const {
+        constexpr std::size_t held_max = 256 << 20;
+        std::size_t end = m_held.size();
+        if (!m_drops_last_rows || end > held_max) return end;
+        while (end > blank && is_blank(std::string_view(m_held).substr(end - 1, 1), m_format.delimiter)) --end;
+        return end > blank ? end : 0;
+    }
+
+    /// The same at the end of the file. The held text begins with the rest of a record, if there has been one.
+    std::size_t without_last_rows() const {
+        std::size_t end = m_has_text ? next_line(m_held, 0) : 0;
+        for (std::size_t begin = end, next = 0; begin < m_held.size(); begin = next) {
+            next = next_line(m_held, begin);
+            if (!is_empty_row(std::string_view(m_held).substr(begin, next - begin), m_format)) end = next;
+        }
+        return end;
     }
 
     block take(std::size_t size) {
@@ -110,7 +135,7 @@ private:
     /// Ends the record with the line on which its last quote opens.
     block take_unclosed(std::string_view rest) {
         std::size_t last_open = 0;
-        for_each_quoted(rest, m_delimiter, [&](std::size_t open, std::size_t, quote_fault) { last_open = open; });
+        for_each_quoted(rest, m_format.delimiter, [&](std::size_t open, std::size_t, quote_fault) { last_open = open; });
         block taken = take(next_line(rest, last_open));
         taken.problem = describe_fault(quote_fault::unclosed);
         return taken;
@@ -128,13 +153,16 @@ private:
     text_input m_input;
     std::unique_ptr<arrow::Chunker> m_chunker;
     std::optional<padding_filter> m_filter;
-    char m_delimiter;
+    dialect m_format;
+    bool m_drops_last_rows;  ///< if they are empty
     std::size_t m_record_max;
     std::size_t m_block_bytes;
     std::size_t m_to_skip;
     std::int64_t m_line;
     std::int64_t m_bytes_read = 0;
     std::string m_piece;
+    std::string m_held;  ///< follows `m_text`
+    bool m_has_text = false;
     std::string m_text;
     std::size_t m_used = 0;  ///< of `m_text`
     bool m_ended = false;

@@ -32,6 +32,7 @@ struct conversion {
     char decimal_point = 0;
     char thousands_separator = 0;
     bool keep_spaces = false;
+    bool has_escaped_nulls = false;  ///< an unquoted \N is null, even in text
 };
 
 /// Converts one column, and rejects the rows whose values do not fit. The array is only usable if it rejects none.
@@ -82,7 +83,8 @@ private:
         ends[0] = 0;
         std::int64_t row = 0;
         m_rows->for_each(m_how->index, [&](const cell& field) {
-            const std::string_view text = text_of(field);
+            std::string_view text = text_of(field);
+            if (m_how->has_escaped_nulls && !field.quoted && text == "\\N") text = {};
             if (!text.empty() || field.quoted || !m_how->nullable) arrow::bit_util::SetBit(valid->mutable_data(), row);
             text.copy(characters->mutable_data_as<char>() + ends[row], text.size());
             ends[row + 1] = ends[row] + static_cast<std::int32_t>(text.size());
@@ -93,7 +95,7 @@ private:
 
     array_ptr nulls() {
         m_rows->for_each(m_how->index, [this](const cell& field) {
-            if (!trimmed(field.text).empty()) reject(trimmed(field.text));
+            if (const std::string_view text = trimmed(field.text); !text.empty() && !is_null_word(text)) reject(text);
         });
         return value_of(arrow::MakeArrayOfNull(m_how->type, m_length));
     }

@@ -19,8 +19,9 @@ inline constexpr std::string_view utf8_mark = "\xEF\xBB\xBF";
 
 /// One field of every record.
 struct column_format {
-    std::string name{};      ///< empty if the column is left out because it has neither a name nor values
-    char decimal_point = 0;  ///< 0 if unknown: each number must then be unambiguous
+    std::string name{};             ///< empty if the column is left out because it has neither a name nor values
+    char decimal_point = 0;         ///< 0 if unknown: each number must then be unambiguous
+    bool quotes_mark_text = false;  ///< if all its values are quoted
 };
 
 /// How to read the records of one file. It is serialized into `split::details`.
@@ -28,7 +29,11 @@ struct dialect {
     csv_encoding encoding = csv_encoding::utf8;
     char delimiter = ',';
     bool padded = false;  ///< there are spaces outside quotes, which must be removed before parsing
+    bool quoting = true;
+    bool doubts_quotes = false;  ///< it is separated by tabs, and has not shown whether quotes are text
+    bool trims = false;          ///< spaces around unquoted text are padding
     bool keep_empty_rows = false;
+    bool keep_last_empty_rows = false;
     bool seekable = false;         ///< splits are byte ranges of the file; otherwise `begin` is an offset in the decoded text
     std::int64_t header_line = 0;  ///< 0 if there is no header
     std::vector<column_format> columns{};
@@ -53,6 +58,14 @@ inline std::string_view trimmed(std::string_view text) {
 /// Returns true if a record has only delimiters and white space.
 inline bool is_blank(std::string_view record, char delimiter) {
     return std::all_of(record.begin(), record.end(), [delimiter](char c) { return c == delimiter || is_space(c) || is_line_end(c); });
+}
+
+/// Returns true if a record has no value. Spaces that fill the fields of a row are values, unless they are padding.
+inline bool is_empty_row(std::string_view record, const dialect& format) {
+    if (!is_blank(record, format.delimiter)) return false;
+    const auto is_text = [&format](char c) { return is_space(c) && c != format.delimiter; };
+    return format.trims || std::ranges::none_of(record, is_text) ||
+           static_cast<std::size_t>(std::ranges::count(record, format.delimiter)) + 1 != format.columns.size();
 }
 
 /// Returns the offset after the first line end (LF, CRLF or CR) at or after `at`, or the size if there is none.

@@ -56,7 +56,7 @@ inline std::string describe_fault(quote_fault fault) {
            ", or set csv.quoting to false if quotes are ordinary characters";
 }
 
-/// Removes spaces at the start of a field and after a closing quote, as in `1, "a, b"`. The text may arrive in pieces.
+/// Removes spaces before an opening and after a closing quote, as in `1, "a, b"`. The text may arrive in pieces.
 class padding_filter {
 public:
     explicit padding_filter(char delimiter) : m_delimiter(delimiter) {}
@@ -69,12 +69,15 @@ public:
                 m_state = state::start;
             } else if (c == ' ' && m_state != state::unquoted) {
                 if (m_state == state::closed) m_state = state::trailing;
+                if (m_state == state::start) ++m_spaces;
                 continue;
             } else {
                 // Without the space, `"a" "b"` would become one valid field.
                 if (m_state == state::trailing) out += ' ';
                 m_state = c == '"' && (m_state == state::start || m_state == state::closed) ? state::quoted : state::unquoted;
             }
+            if (m_state != state::quoted) out.append(m_spaces, ' ');
+            m_spaces = 0;
             out += c;
         }
     }
@@ -82,6 +85,7 @@ public:
 private:
     enum class state : std::uint8_t { start, unquoted, quoted, closed, trailing };
     char m_delimiter;
+    std::size_t m_spaces = 0;  // at the start of a field
     state m_state = state::start;
 };
 

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <covey/data/detail/csv_blocks.hpp>
+#include <covey/data/detail/tsv_quoting.hpp>
 
 #include <arrow/csv/parser.h>
 
@@ -24,7 +25,7 @@ inline cell make_cell(const std::uint8_t* data, std::uint32_t size, bool quoted)
     return {std::string_view(reinterpret_cast<const char*>(data), size), quoted};
 }
 
-/// The rows of one block. Empty rows and bad records are left out.
+/// The rows of one block. Bad records are left out, and empty rows unless the dialect keeps them.
 class parsed_rows {
 public:
     parsed_rows(const block& from, const dialect& format, const csv_read_options& options) {
@@ -33,13 +34,13 @@ public:
             return;
         }
         const std::vector<record> records = locate_records(from, format, options);
-        const std::map<std::size_t, std::int32_t> other_widths = parse(from.text, format, options, records.size());
+        const std::map<std::size_t, std::int32_t> other_widths = parse(from.text, format, records.size());
         const bool all_utf8 = is_utf8(from.text);
         auto other = other_widths.begin();
         m_rows.reserve(records.size());
         for (std::size_t i = 0; i < records.size(); ++i) {
             const record& each = records[i];
-            const bool blank = is_blank(each.text, format.delimiter);
+            const bool blank = is_empty_row(each.text, format);
             const bool fits = other == other_widths.end() || other->first != i;
             std::string cause;
             if (!all_utf8 && !is_utf8(each.text)) {
@@ -48,7 +49,10 @@ public:
                 cause = describe_fault(each.fault);
             } else if (!fits && !blank) {
                 cause = describe_width(other->second, format);
+            } else if (format.doubts_quotes && has_two_readings(each.text, format)) {
+                cause = "the quotes may enclose a field or be part of the text; set csv.quoting to true for the first, or to false";
             }
+            if (blank && fits && format.keep_empty_rows && m_first_empty_line == 0) m_first_empty_line = each.line;
             if (fits) {
                 m_rows.push_back({each.line, cause.empty() && (!blank || format.keep_empty_rows)});
                 m_size += m_rows.back().kept ? 1 : 0;
@@ -64,6 +68,9 @@ public:
     }
 
     std::int64_t size() const { return m_size; }
+
+    /// Returns the line of the first row without values, or 0.
+    std::int64_t first_empty_line() const { return m_first_empty_line; }
 
     /// Returns the cause of each bad record, by its first line.
     const std::map<std::int64_t, std::string>& problems() const { return m_problems; }
@@ -108,6 +115,11 @@ private:
         bool kept;
     };
 
+    static bool has_two_readings(std::string_view text, const dialect& format) {
+        const quote_evidence found(text, format.columns.size(), true);
+        return found.is_ambiguous && !found.needs_quoting;
+    }
+
     static bool ignores_empty_lines(const dialect& format) { return format.columns.size() > 1; }
 
     /// Returns the text and line of each record that the parser counts. The parser itself reports neither.
@@ -129,7 +141,7 @@ private:
                 begin = line_end;
             }
         };
-        if (options.quoting) {
+        if (format.quoting) {
             for_each_quoted(text, format.delimiter, [&](std::size_t open, std::size_t close, quote_fault fault) {
                 if (fault == quote_fault::unclosed) throw data_error("internal error: a CSV block ends inside quotes");
                 advance(open, false);
@@ -143,10 +155,9 @@ private:
     }
 
     /// Returns the field count of each record, by index, that the parser has left out for having too many or too few.
-    std::map<std::size_t, std::int32_t> parse(std::string_view text, const dialect& format, const csv_read_options& options,
-                                              std::size_t records) {
+    std::map<std::size_t, std::int32_t> parse(std::string_view text, const dialect& format, std::size_t records) {
         const auto other_widths = std::make_shared<std::map<std::size_t, std::int32_t>>();
-        arrow::csv::ParseOptions how = parse_options(format.delimiter, options);
+        arrow::csv::ParseOptions how = parse_options(format.delimiter, format.quoting);
         how.ignore_empty_lines = ignores_empty_lines(format);
         how.invalid_row_handler = [other_widths](const arrow::csv::InvalidRow& invalid) {
             other_widths->emplace(static_cast<std::size_t>(invalid.number), invalid.actual_columns);
@@ -175,6 +186,7 @@ private:
     std::vector<row> m_rows;  ///< one for each row of the parser
     std::map<std::int64_t, std::string> m_problems;
     std::int64_t m_size = 0;
+    std::int64_t m_first_empty_line = 0;
     std::size_t m_visited = 0;
 };
 

@@ -51,7 +51,8 @@ struct head_table {
 
 /// Parses the first record of `text` and removes it.
 inline head_record take_record(std::string_view& text, std::int64_t line, char delimiter, const csv_read_options& options) {
-    arrow::csv::BlockParser parser(parse_options(delimiter, options), -1, -1, 1);
+    const bool quoting = options.quoting.value_or(true);
+    arrow::csv::BlockParser parser(parse_options(delimiter, quoting), -1, -1, 1);
     std::uint32_t parsed = 0;
     check(parser.ParseFinal(text, &parsed));
     const std::string_view raw = text.substr(0, parsed);
@@ -66,10 +67,10 @@ inline head_record take_record(std::string_view& text, std::int64_t line, char d
             record.extent = record.fields.size();
         }
         record.has_data = record.has_data || looks_like_data(trimmed(field));
-        record.has_stray_quote = record.has_stray_quote || (options.quoting && !quoted && field.find('"') != npos);
+        record.has_stray_quote = record.has_stray_quote || (quoting && !quoted && field.find('"') != npos);
         return arrow::Status::OK();
     }));
-    if (!options.quoting) return record;
+    if (!quoting) return record;
     for (const quote_fault fault : {quote_fault::text_after, quote_fault::unclosed}) {
         if (has_fault(raw, delimiter, fault)) record.fault = fault;
     }
@@ -91,7 +92,7 @@ inline std::size_t common_width(std::span<const head_record> records, std::size_
 /// `text` ends with a line end if it is `complete`. Otherwise the file goes on.
 inline head_table split_head(std::string_view text, bool complete, std::int64_t line, char delimiter, const csv_read_options& options) {
     head_table table{.delimiter = delimiter};
-    table.padded = options.quoting && !options.keep_spaces && has_fault(text, delimiter, quote_fault::space_outside);
+    table.padded = options.quoting.value_or(true) && !options.keep_spaces && has_fault(text, delimiter, quote_fault::space_outside);
     std::string unpadded;
     if (table.padded) {
         padding_filter(delimiter).append(text, unpadded);
@@ -250,7 +251,6 @@ private:
 struct sniffed_file {
     dialect format{};  ///< with the names as the header has them, and no decimal points
     bool quoted_header = false;
-    bool padded_header = false;     ///< a name has spaces around it
     std::int64_t other_header = 0;  ///< a line that was taken for a note, although it has nearly as many values as the header
     split rows{};                   ///< everything after the header
 };
@@ -278,22 +278,37 @@ inline void read_header(const head_table& table, const csv_read_options& options
         const std::string_view name = header.fields[i].text;
         if (!is_utf8(name)) fail_at(path, header.line, std::string(encoding_cause));
         file.format.columns[i].name = options.keep_spaces ? name : trimmed(name);
-        file.padded_header = file.padded_header || name != trimmed(name);
+        file.format.trims = file.format.trims || (!options.keep_spaces && !header.fields[i].quoted && name != trimmed(name));
     }
     file.quoted_header = std::all_of(header.fields.begin(), header.fields.end(), [](const head_field& each) { return each.quoted; });
     file.rows.first_row = header.next_line - 1;
 }
 
+/// Returns whether the head of a tab-separated file has quoted fields, if it proves that.
+inline std::optional<bool> find_quoting(const file_head& head, csv_read_options options) {
+    options.quoting = false;
+    const quote_evidence found(head.text(), split_head(head.text(), head.complete(), head.line(), '\t', options).width, head.complete());
+    return found.needs_quoting || found.is_broken ? std::optional(found.needs_quoting) : std::nullopt;
+}
+
+/// Returns true for a .tsv file with one column, whose values may have any other delimiter.
+inline bool is_one_tsv_column(const std::string& path, std::string_view text) {
+    return is_tsv(path) && text.find('\t') == npos && text.substr(0, next_line(text, 0)).find_first_of(",;|") == npos;
+}
+
 /// Returns nothing if the file has no records.
-inline std::optional<sniffed_file> sniff(const input_file& input, const csv_read_options& options) {
+inline std::optional<sniffed_file> sniff(const input_file& input, csv_read_options options) {
     const std::string& path = input.path;
     file_head head(text_input::of_file(open_stream(input), path, options.encoding));
     const char hint = delimiter_hint(head.text().substr(0, next_line(head.text(), 0)));
     head.skip_to(1 + std::max<std::int64_t>(options.skip_lines, hint == 0 ? 0 : 1), path);
 
-    const char delimiter = options.delimiter != 0 ? options.delimiter : hint;
-    const head_table table = delimiter != 0 ? split_head(head.text(), head.complete(), head.line(), delimiter, options)
-                                            : choose_delimiter(head.text(), head.complete(), head.line(), options);
+    const char delimiter = options.delimiter != 0 ? options.delimiter : hint == 0 && is_one_tsv_column(path, head.text()) ? '\t' : hint;
+    head_table table = delimiter != 0 ? split_head(head.text(), head.complete(), head.line(), delimiter, options)
+                                      : choose_delimiter(head.text(), head.complete(), head.line(), options);
+    const bool is_open = table.delimiter == '\t' && !options.quoting.has_value();
+    if (is_open && !head.text().starts_with('"')) options.quoting = find_quoting(head, options);
+    if (is_open && options.quoting == false) table = split_head(head.text(), head.complete(), head.line(), '\t', options);
     if (table.records.empty()) {
         if (head.complete()) return std::nullopt;
         fail_at(path, head.line(),
@@ -301,7 +316,11 @@ inline std::optional<sniffed_file> sniff(const input_file& input, const csv_read
     }
     if (table.width == 1 && head.text().find_first_not_of(" \t\r\n,;") == npos && head.complete()) return std::nullopt;
 
-    sniffed_file file{.format = {.encoding = head.found().encoding, .delimiter = table.delimiter, .padded = table.padded}};
+    sniffed_file file{.format = {.encoding = head.found().encoding,
+                                 .delimiter = table.delimiter,
+                                 .padded = table.padded,
+                                 .quoting = options.quoting.value_or(true),
+                                 .trims = options.trim_spaces}};
     dialect& format = file.format;
     if (options.header == csv_header::absent) {
         format.columns.resize(common_width(table.records, 1));
@@ -312,8 +331,10 @@ inline std::optional<sniffed_file> sniff(const input_file& input, const csv_read
     if (format.columns.size() > columns_max) {
         fail_at(path, table.records[0].line, "there are more than " + std::to_string(columns_max) + " columns; check csv.delimiter");
     }
-    format.keep_empty_rows =
-        options.empty_rows == csv_empty_rows::automatic ? file.quoted_header : options.empty_rows == csv_empty_rows::keep;
+    format.doubts_quotes = is_open && !options.quoting.has_value() && !file.quoted_header;
+    if (format.doubts_quotes && head.text().starts_with('"')) format.doubts_quotes = find_quoting(head, options) != true;
+    format.keep_empty_rows = options.empty_rows != csv_empty_rows::skip;
+    format.keep_last_empty_rows = options.empty_rows == csv_empty_rows::keep || (format.keep_empty_rows && file.quoted_header);
     format.seekable = format.encoding == csv_encoding::utf8 && !format.padded && !is_compressed(input);
 
     head.skip_to(file.rows.first_row + 1, path);

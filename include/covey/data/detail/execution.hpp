@@ -9,7 +9,6 @@
 #include <covey/data/detail/stages.hpp>
 #include <covey/task/async_mutex.hpp>
 
-#include <array>
 #include <chrono>
 #include <cstdint>
 #include <deque>
@@ -27,9 +26,6 @@ struct run_layout {
     std::int64_t workers = 1;
     size_limits sizes{};
 };
-
-/// The fingerprint that each engine gives to the same thing, the first one first.
-using fingerprint_list = std::array<std::uint64_t, engine_version>;
 
 /// Returns the live members that run this program, this peer first.
 std::vector<member> members_of_program(const task_context& here);
@@ -107,6 +103,23 @@ struct run_history {
     std::shared_ptr<model_columns> columns = std::make_shared<model_columns>();
 };
 
+/// The input of a partition that tries the rows of a gap in the ledger again.
+struct gap_splits {
+    std::size_t gap = 0;  ///< its index
+    std::vector<split> splits{};
+    std::uint64_t hash = 0;  ///< of the gap
+};
+
+/// A source whose columns and splits are known.
+struct inspected_scan {
+    scan_input input{};           ///< without splits
+    std::vector<split> splits{};  ///< that no filter has ruled out
+    std::int64_t split_bytes = 0;
+    std::size_t conditions = 0;  ///< that filter it
+    std::string file_columns{};  ///< saved; see united_columns
+    std::vector<gap_splits> gaps{};
+};
+
 /// What all stages of a run share. Thread-safe.
 class execution {
 public:
@@ -121,12 +134,14 @@ public:
     std::int64_t budget = 0;  ///< bytes on each peer
     run_layout layout;
     std::map<const scan_plan*, listing> listings;
-    /// Of a write: `hash_file` of the listed files that no filter has ruled out, once their scan is bound.
-    std::map<const scan_plan*, std::set<std::uint64_t>> unpruned;
-    std::string appended_columns;         ///< saved; of the output that the result is added to
-    std::vector<std::string> typed_keys;  ///< the Hive keys that have the type that is stored or inferred
-    std::vector<std::string> plain_keys;  ///< those that the plan needs as their folders spell them
-    fingerprint_list fingerprints{};      ///< of the plan and all its input, if the result is written or stored
+    std::map<const scan_plan*, inspected_scan> inspected;     ///< the sources of a write
+    std::map<const scan_plan*, std::string> earlier_columns;  ///< saved; of the files that an append has taken out of a listing
+    std::set<const branch*> omitted;                          ///< the inputs other than files whose rows an append has added before
+    std::vector<std::string> mixed_columns;                   ///< of the sources; see mixed_key
+    std::string appended_columns;                             ///< saved; of the output that the result is added to
+    std::vector<std::string> typed_keys;                      ///< the Hive keys that have the type that is stored or inferred
+    std::vector<std::string> plain_keys;                      ///< those that the plan needs as their folders spell them
+    std::uint64_t fingerprint = 0;                            ///< of the plan and all its input, if the result is written or stored
     std::optional<input_parts> parts;
     pool_set pools;
     bool needs_columns = false;  ///< also of an empty result, because it is written
@@ -199,6 +214,7 @@ struct bound_branch {
     std::vector<std::shared_ptr<block_set>> shuffled{};   ///< the inputs that only this branch's stage reads
     std::vector<std::shared_ptr<block_set>> broadcast{};  ///< the build side of each broadcast join, all in the first segment
     part_names parts{};                                   ///< empty unless the run is a resumable write
+    std::vector<std::size_t> gaps{};                      ///< that its last partitions try again
 };
 
 /// Takes the output of a partition whose sink streams it or writes a file.
@@ -260,7 +276,8 @@ public:
 
     const std::string& schema() const noexcept { return m_schema; }
     /// Return those of the run that made it. @{
-    fingerprint_list fingerprints() const noexcept { return m_from != nullptr ? m_from->run().fingerprints : fingerprint_list{}; }
+    std::uint64_t fingerprint() const noexcept { return m_from != nullptr ? m_from->run().fingerprint : 0; }
+    std::vector<std::string> mixed_columns() const { return m_from != nullptr ? m_from->run().mixed_columns : std::vector<std::string>(); }
     std::vector<std::string> typed_keys() const { return m_from != nullptr ? m_from->run().typed_keys : std::vector<std::string>(); }
     /// @}
     /// Returns the sizes and indices of all blocks in order, without their data.
@@ -288,7 +305,7 @@ private:
     std::vector<block> m_current;  // without their indices
 };
 
-/// Lists the files of every source, and computes the fingerprints.
+/// Lists the files of every source, and computes the fingerprint.
 task<void> list_inputs(execution* run);
 /// Gives each Hive key in the listings the type that the plan needs.
 task<void> choose_key_types(execution* run);

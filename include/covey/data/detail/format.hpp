@@ -18,6 +18,9 @@ std::shared_ptr<arrow::io::InputStream> open_stream(const input_file& file);
 bool is_compressed(const input_file& file);
 /// @}
 
+/// Returns true for the extension .tsv, also before that of a codec.
+bool is_tsv(const std::string& path);
+
 /// Returns the types that the user has fixed, through the row type or else `column_types`; never null. Match the names with find_column.
 schema_ptr declared_types(const source& from);
 
@@ -25,7 +28,8 @@ schema_ptr declared_types(const source& from);
 struct file_layout {
     schema_ptr schema{};  ///< null if the file is empty
     std::vector<split> splits{};
-    std::vector<column_doubt> doubts{};
+    option_notes notes{};
+    std::int64_t rows = -1;  ///< negative if unknown
 };
 
 /// Reads the file's own columns of one split.

@@ -7,11 +7,11 @@
 #include <cstdint>
 #include <locale>
 #include <map>
-#include <optional>
-#include <set>
 #include <span>
 #include <sstream>
 #include <string>
+#include <string_view>
+#include <utility>
 #include <vector>
 
 namespace covey::data::detail {
@@ -31,27 +31,16 @@ inline void add_dependency(part_names& names, std::uint64_t input) {
     for (std::string& each : names) each += " " + std::to_string(input);
 }
 
-struct split_identity {
-    std::uint64_t hash = 0;
-    std::int64_t modified = 0;  ///< of its file
-    bool is_appended = false;   ///< all rows of its file are in the output
-};
+/// Begins the name of a partition that tries failed rows again.
+inline constexpr std::string_view retry_start = "again ";
 
-/// The splits that one partition reads. Its text begins the name of that partition.
+/// The consecutive splits that one partition reads. Its text begins the name of that partition.
 struct input_part {
-    /// Tells its splits from those of files that were added between them.
-    struct bounds {
-        std::uint64_t last = 0;  ///< the hash of the last split
-        std::int64_t oldest = 0;
-        std::int64_t newest = 0;
-    };
-
     std::int64_t split_bytes = 0;  ///< at which the files were cut
     std::size_t splits = 0;
-    std::uint64_t first = 0;         ///< the hash of the first split
-    std::uint64_t all = 0;           ///< the hash of all of them
-    std::uint32_t scan = 0;          ///< the id of the scan, of which a plan may have several
-    std::optional<bounds> within{};  ///< without it, the splits are consecutive
+    std::uint64_t first = 0;  ///< the hash of the first split
+    std::uint64_t all = 0;    ///< the hash of all of them
+    std::uint32_t scan = 0;   ///< the id of the scan, of which a plan may have several
 
     /// Returns true if it is about files. Other partitions have only a number.
     bool reads_files() const noexcept { return split_bytes > 0; }
@@ -60,7 +49,6 @@ struct input_part {
         std::ostringstream words;
         words.imbue(std::locale::classic());
         words << split_bytes << ' ' << splits << ' ' << first << ' ' << all << ' ' << scan;
-        if (within) words << " to " << within->last << ' ' << within->oldest << ' ' << within->newest - within->oldest;
         return words.str();
     }
     /// Any other text gives a part without splits.
@@ -68,35 +56,19 @@ struct input_part {
         input_part part;
         std::istringstream words(text);
         if (!(words >> part.split_bytes >> part.splits >> part.first >> part.all >> part.scan) || part.split_bytes <= 0) return {};
-        std::string word;
-        bounds found;
-        std::int64_t span = 0;
-        const bool has_bounds = words >> word >> found.last >> found.oldest >> span && word == "to";
-        if (has_bounds && !__builtin_add_overflow(found.oldest, span, &found.newest)) part.within = found;
         return part;
     }
 };
 
 /// The partitions of a scan.
 struct arrangement {
-    std::vector<std::size_t> order{};  ///< of the splits
-    std::vector<std::size_t> ends{};   ///< of each partition, in that order
+    std::vector<std::size_t> ends{};  ///< of each one, among the splits
     part_names names{};
 };
 
 /// For a resumable write.
 struct input_parts {
     std::vector<input_part> earlier{};  ///< the finished partitions of earlier runs
-    part_names current{};               ///< of the last stage of this run
-    std::size_t irreplaceable = 0;      ///< so many at the start of `earlier` are committed, and the write may not redo them
-    int engine = 0;                     ///< that began the write. Its way to cut and name the partitions stays
-    std::map<std::uint64_t, std::set<std::uint64_t>> appended{};  ///< see informed_transaction::appended_files
-    std::map<std::uint64_t, std::set<std::uint64_t>> omitted{};   ///< those that the partitions leave out
-
-    std::set<std::uint64_t> appended_by(std::uint64_t reading) const {
-        const auto found = appended.find(appended.contains(0) ? 0 : reading);
-        return found == appended.end() ? std::set<std::uint64_t>() : found->second;
-    }
 
     /// Returns the size at which earlier runs have cut the files of a scan, or 0.
     std::int64_t split_bytes_of(std::uint32_t scan) const noexcept {
@@ -105,97 +77,39 @@ struct input_parts {
     }
 
     /// Changes a scan's partitions, which have these `ends`, so that each earlier one whose splits are unchanged is a partition again.
-    /// Splits that were added within one come after it. `context` covers what all splits depend on. An irreplaceable partition may
-    /// also have one of the `former_contexts`. Appended splits are left out, unless they are in such a partition.
-    arrangement arrange(std::uint32_t scan, std::uint64_t context, const std::vector<split_identity>& splits, std::int64_t split_bytes,
-                        const std::vector<std::size_t>& ends, std::span<const std::uint64_t> former_contexts = {}) const {
+    /// `splits` are their hashes, and `context` covers what they all depend on.
+    arrangement arrange(std::uint32_t scan, std::uint64_t context, std::span<const std::uint64_t> splits, std::int64_t split_bytes,
+                        const std::vector<std::size_t>& ends) const {
         std::multimap<std::uint64_t, const input_part*> by_first;
         for (const input_part& each : earlier) {
             if (each.scan == scan && each.splits != 0) by_first.emplace(each.first, &each);
         }
-        split_finder finder(splits, {split_bytes, 0, 0, context, scan});
+        const auto part_of = [&](std::size_t begin, std::size_t end) {
+            input_part part{split_bytes, end - begin, begin == end ? 0 : splits[begin], context, scan};
+            for (const std::uint64_t each : splits.subspan(begin, end - begin)) part.all = hash_combine(part.all, each);
+            return part;
+        };
         arrangement made;
-        std::vector<std::size_t> pending;
-        const auto add = [&](const std::vector<std::size_t>& members, const input_part& part) {
-            made.order.insert(made.order.end(), members.begin(), members.end());
-            made.ends.push_back(made.order.size());
-            made.names.push_back(part.text());
+        std::size_t begin = 0;
+        const auto end_at = [&](std::size_t end) {
+            made.names.push_back(part_of(std::exchange(begin, end), end).text());
+            made.ends.push_back(end);
         };
-        const auto add_pending = [&] {
-            if (!pending.empty()) add(pending, finder.part_of(pending));
-            pending.clear();
-        };
-        for (std::size_t i = 0; i < splits.size(); ++i) {
-            const auto [begin, end] = by_first.equal_range(splits[i].hash);
-            if (begin != end) add_pending();  // even if that part has changed, the name shows that its first split is read again
-            for (auto each = begin; each != end && !finder.is_taken(i); ++each) {
-                const bool must_stay = each->second < earlier.data() + irreplaceable;
-                const std::vector<std::size_t> members =
-                    finder.take(*each->second, i, former_contexts.first(must_stay ? former_contexts.size() : 0));
-                if (!members.empty()) add(members, *each->second);
+        for (std::size_t i = 0; i < splits.size(); i = std::max(i + 1, begin)) {
+            const auto [first, last] = by_first.equal_range(splits[i]);
+            const auto same = std::find_if(first, last, [&](const auto& each) {
+                return each.second->splits <= splits.size() - i && part_of(i, i + each.second->splits).all == each.second->all;
+            });
+            if (same != last) {
+                if (begin != i) end_at(i);
+                end_at(i + same->second->splits);
+            } else if (std::ranges::binary_search(ends, i + 1)) {
+                end_at(i + 1);
             }
-            if (!finder.is_taken(i) && !splits[i].is_appended) pending.push_back(i);
-            if (std::ranges::binary_search(ends, i + 1)) add_pending();
         }
-        add_pending();
-        if (made.ends.empty()) add({}, finder.part_of({}));
+        if (begin != splits.size() || made.ends.empty()) end_at(splits.size());
         return made;
     }
-
-private:
-    class split_finder {
-    public:
-        /// `empty` is the part without splits.
-        split_finder(std::span<const split_identity> splits, const input_part& empty)
-            : m_splits(splits), m_empty(empty), m_is_taken(splits.size()) {
-            for (std::size_t i = 0; i < splits.size(); ++i) m_places.emplace_back(splits[i].hash, i);
-            std::ranges::sort(m_places);
-        }
-
-        bool is_taken(std::size_t index) const { return m_is_taken[index]; }
-
-        input_part part_of(const std::vector<std::size_t>& members) const {
-            input_part part = m_empty;
-            input_part::bounds within{0, INT64_MAX, INT64_MIN};
-            for (const std::size_t index : members) {
-                const split_identity& each = m_splits[index];
-                if (part.splits++ == 0) part.first = each.hash;
-                part.all = hash_combine(part.all, each.hash);
-                within = {each.hash, std::min(within.oldest, each.modified), std::max(within.newest, each.modified)};
-            }
-            if (part.splits > 1) part.within = within;
-            return part;
-        }
-
-        /// Returns the splits of a part that begins here, or nothing if they have changed.
-        std::vector<std::size_t> take(const input_part& part, std::size_t begin, std::span<const std::uint64_t> other_contexts) {
-            std::size_t end = begin + std::min(part.splits, m_splits.size() - begin);
-            if (part.within) {
-                const auto last = std::ranges::lower_bound(m_places, std::pair(part.within->last, end - 1));
-                if (last == m_places.end() || last->first != part.within->last) return {};
-                end = last->second + 1;
-            }
-            std::vector<std::size_t> members;
-            for (std::size_t i = begin; i < end; ++i) {
-                const std::int64_t modified = m_splits[i].modified;
-                if (!m_is_taken[i] && (!part.within || (modified >= part.within->oldest && modified <= part.within->newest)))
-                    members.push_back(i);
-            }
-            const auto matches = [&](std::uint64_t hash) {
-                for (const std::size_t index : members) hash = hash_combine(hash, m_splits[index].hash);
-                return hash == part.all;
-            };
-            if (members.size() != part.splits || !(matches(m_empty.all) || std::ranges::any_of(other_contexts, matches))) return {};
-            for (const std::size_t index : members) m_is_taken[index] = true;
-            return members;
-        }
-
-    private:
-        std::span<const split_identity> m_splits;
-        input_part m_empty;
-        std::vector<bool> m_is_taken;
-        std::vector<std::pair<std::uint64_t, std::size_t>> m_places;  // of each hash
-    };
 };
 
 }  // namespace covey::data::detail

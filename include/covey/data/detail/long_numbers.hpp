@@ -1,7 +1,6 @@
 // Recognizes decimal numbers in text files that a double cannot hold.
 #pragma once
 
-#include <covey/data/detail/source.hpp>
 #include <covey/util/read_number.hpp>
 
 #include <algorithm>
@@ -16,7 +15,9 @@ namespace covey::data::detail {
 inline bool loses_digits_as_double(std::string_view whole, std::string_view fraction) {
     constexpr std::size_t safe_digits = 15;
     fraction = fraction.substr(0, fraction.find_last_not_of('0') + 1);
-    if (whole.size() + fraction.size() <= safe_digits) return false;
+    const std::size_t zeros = whole.empty() || whole == "0" ? std::min(fraction.find_first_not_of('0'), fraction.size()) + whole.size() : 0;
+    // Fast printers do not always choose the nearest last of 17 digits.
+    if (whole.size() + fraction.size() - zeros <= (whole.size() < 14 ? safe_digits + 2 : safe_digits)) return false;
     const std::string text = std::string(whole.empty() ? "0" : whole).append(fraction.empty() ? "" : ".").append(fraction);
     double nearest = 0;
     covey::util::read_number(text, nearest);
@@ -26,13 +27,6 @@ inline bool loses_digits_as_double(std::string_view whole, std::string_view frac
         return end.ec == std::errc() && text == std::string_view(digits.data(), end.ptr);
     };
     return !prints(static_cast<int>(std::min(fraction.size(), digits.size()))) && !prints();
-}
-
-inline column_doubt doubt_of_digits(const input_file& file, const std::string& column, std::string_view number) {
-    return {column,
-            {file.path, "",
-             "column \"" + column + "\" is read as double, which rounds " + std::string(number.substr(0, 60)) +
-                 "; give it the type decimal(P,S) or string in column_types, or double to accept that"}};
 }
 
 }  // namespace covey::data::detail

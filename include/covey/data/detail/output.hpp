@@ -2,9 +2,10 @@
 #pragma once
 
 #include <covey/data/detail/arrow_fwd.hpp>
+#include <covey/data/detail/ledger.hpp>
 #include <covey/data/detail/source.hpp>
 #include <covey/data/expression.hpp>
-#include <covey/data/file_options.hpp>
+#include <covey/data/options.hpp>
 
 #include <cstdint>
 #include <map>
@@ -50,11 +51,13 @@ public:
 std::unique_ptr<batch_writer> open_writer(const output_format& how, const std::string& path, const schema_ptr& schema,
                                           std::int64_t buffer_bytes);
 
-/// The functions of a plan, as texts that are equal for the same. All are empty if it has none, or an earlier release wrote it.
+/// The functions of a plan, as texts that are equal for the same. All are empty if it has none.
 struct code_identity {
     std::string program{};
     std::string functions{};  ///< comparable only within one program
     std::string arguments{};
+
+    friend bool operator==(const code_identity&, const code_identity&) = default;
 };
 
 /// The rows that were skipped, by the id of their operator.
@@ -78,27 +81,27 @@ struct retried_rows {
     bool is_committed = false;  ///< the output lacks these rows already
 };
 
-/// For each source of a plan, a hash of the resolved path of each file.
-using source_files = std::vector<std::vector<std::uint64_t>>;
-
 /// What to write, and where.
 struct output_request {
     std::string path{};  ///< one file if it ends in the format's extension, otherwise a folder
     output_format how{};
-    bool overwrite = false;                           ///< replace existing output at the commit, instead of refusing it
-    bool resume = false;                              ///< keep the finished partitions of an earlier run, and of this one if it fails
-    std::string fingerprint{};                        ///< of the plan; a resumed run must have the same
-    std::string layout{};                             ///< a short text that the first run stores for those that resume it
-    std::vector<std::string> earlier_fingerprints{};  ///< of the same plan in earlier releases
+    bool overwrite = false;     ///< replace existing output at the commit, instead of refusing it
+    bool resume = false;        ///< keep the finished partitions of an earlier run, and of this one if it fails
+    std::string fingerprint{};  ///< of the plan without its paths; a resumed run must have the same
+    std::string layout{};       ///< a short text that the first run stores for those that resume it
     bool append = false;
     bool keeps_partitioning = true;        ///< of a Delta table that is overwritten
     std::optional<expression> replaces{};  ///< an append to a Delta table removes the partitions that meet this condition
     std::string appended_columns{};        ///< saved; of the output that an append adds to
     code_identity code{};
-    bool has_hidden_arguments = false;       ///< that `code` does not cover
-    std::string shape{};                     ///< as `fingerprint`, but for any paths of the sources
-    std::vector<std::string> respellings{};  ///< the fingerprints of the plan with other spellings of its paths
+    int engine = 0;  ///< see engine_version
+    changed_write if_changed = changed_write::refuse;
     bool new_files_only = false;
+    std::string feed{};
+    std::uint64_t feed_plan = 0;  ///< covers the plan, its arguments and its options for reading
+
+    /// Returns true if it adds each file once.
+    bool is_feed() const noexcept { return append && resume && !replaces; }
 };
 
 /// The caller's side of a write. Tasks write to staged paths, and readers see nothing until `commit`. Thread-safe.
@@ -110,26 +113,22 @@ public:
     virtual bool is_single_file() const = 0;
     /// Returns the layout of the run that began this output.
     virtual std::string layout() const = 0;
-    /// Returns true if an earlier run has committed this same output, so that nothing is left to do.
+    /// Returns true if the output is the finished work of this write, which it may not replace, so that nothing is left to do.
     virtual bool is_committed() const = 0;
-    /// Returns the fingerprint of the input files that an earlier run has recorded.
-    virtual std::optional<std::string> inputs() const = 0;
-    /// Discards the work and the layout of the earlier runs of a write that is not committed.
-    virtual void start_over() = 0;
-    /// Takes the fingerprint of the input files by each engine. Afterwards `is_committed` tells whether any earlier run has written that
-    /// input. If the committed output has other input, the write goes on to extend or replace it, or this throws.
-    /// An append finds by `files` the earlier ones that have named the same input in another way.
-    virtual void compare_inputs(const std::vector<std::string>& fingerprints, const source_files& files = {}) = 0;
-    /// Records the fingerprint of the input files. Throws if an earlier run had another.
+    /// Records the fingerprint of the input files. Throws if the write is committed, and had another.
     virtual void set_inputs(const std::string& fingerprint) = 0;
-    /// Returns what each finished partition has read, or nothing if the write is not resumable or one of them does not tell.
-    virtual std::optional<std::vector<std::string>> finished_parts() const = 0;
-    /// Returns how many of those, from the first on, are committed and may not be replaced.
-    virtual std::size_t irreplaceable_parts() const = 0;
-    /// Replaces the fingerprint of the input files, and records what each partition reads. A finished partition gets the number of the
-    /// one that reads the same, and is discarded if there is none. Throws if that one is committed and may not be replaced.
-    /// `staged_suffix` covers what matters only to files that are not committed yet.
-    virtual void set_parts(const std::string& fingerprint, std::vector<std::string> parts, const std::string& staged_suffix = {}) = 0;
+    /// Returns the ledger of the output.
+    virtual ledger read_ledger() = 0;
+    /// Returns true if the output has rows from any writer.
+    virtual bool has_rows() const = 0;
+    /// Returns what each finished partition has read.
+    virtual std::vector<std::string> finished_parts() const = 0;
+    /// Records what each partition reads. A finished partition gets the number of the one that reads the same, and is discarded if there
+    /// is none. `suffix` covers what else its files depend on. With `is_ordered`, the partitions that read no files must keep the order
+    /// of their rows, so one with failed rows is discarded too.
+    virtual void set_parts(std::vector<std::string> parts, const std::string& suffix = {}, bool is_ordered = false) = 0;
+    /// Returns the rows that have failed in each partition of `set_parts`, and in no later try.
+    virtual std::map<std::size_t, failed_hashes> failures() const = 0;
     /// Returns the partitions that follow those of `set_parts`, unless they are finished.
     virtual std::vector<retried_rows> retries() const = 0;
     /// Records that rows have failed in a stage before the last.
@@ -138,12 +137,8 @@ public:
     virtual std::map<std::uint32_t, std::string> pool_columns() const = 0;
     virtual void set_pool_columns(std::map<std::uint32_t, std::string> columns) = 0;
     /// @}
-    /// Returns what the finished partitions that are not committed have skipped, apart from the rows that are tried again.
+    /// Returns what the finished partitions have skipped, apart from the rows that are tried again.
     virtual skipped_counts skipped_earlier() const = 0;
-    /// Returns what the user should know about the work of earlier runs, once.
-    virtual std::vector<std::string> take_warnings() = 0;
-    /// Returns true if the commit would remove rows.
-    virtual bool replaces_output() const = 0;
     /// Returns the row count of each partition that an earlier run has finished.
     virtual std::map<std::size_t, std::int64_t> finished() const = 0;
     /// Returns a new absolute path for one attempt to write a partition.
@@ -157,7 +152,8 @@ public:
         accept_files(partition, std::vector<written_file>(staged.empty() ? 0 : 1, {staged, rows}));
     }
     /// Publishes the accepted files, and removes all other attempts. Files without rows are left out, unless none has any.
-    virtual void commit() = 0;
+    virtual void commit(const ledger_change& change) = 0;
+    void commit() { commit({}); }
     /// Makes `abort` remove the accepted files too.
     virtual void discard_staged() noexcept = 0;
     /// Removes the staged files, except the accepted ones of a resumable write.

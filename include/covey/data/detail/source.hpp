@@ -2,12 +2,16 @@
 // The structs are serializable, because the steps run on different peers.
 #pragma once
 
+#include <covey/core/function.hpp>
+#include <covey/core/hash.hpp>
 #include <covey/data/detail/arrow_fwd.hpp>
+#include <covey/data/detail/ledger.hpp>
 #include <covey/data/error.hpp>
 #include <covey/data/file_options.hpp>
 
 #include <cstdint>
 #include <functional>
+#include <map>
 #include <optional>
 #include <string>
 #include <utility>
@@ -55,6 +59,16 @@ struct input_file {
     std::optional<deletion_vector> deleted{};
 };
 
+/// Covers a file's path, size and time. Ledgers store it.
+inline std::uint64_t hash_file(const input_file& file) {
+    const std::uint64_t hash =
+        hash_combine(fnv1a(file.path), static_cast<std::uint64_t>(file.size)) ^ static_cast<std::uint64_t>(file.modified);
+    if (!file.deleted) return hash;
+    return hash_combine(hash, fnv1a(file.deleted->path + file.deleted->inline_bytes + std::to_string(file.deleted->offset)));
+}
+
+inline bool is_row_per_file(file_format format) noexcept { return format == file_format::binary || format == file_format::documents; }
+
 struct listing {
     file_format format = file_format::automatic;  ///< of the files; never `automatic` or `delta`
     std::vector<input_file> files{};              ///< in a stable order
@@ -64,7 +78,17 @@ struct listing {
     std::vector<bad_record> skipped{};            ///< bad input
     /// Saved: the Hive keys whose type is stored in the files or inferred, each as int64 or text instead. Empty if there are none.
     std::string plain_keys{};
-    std::string empty_schema{};  ///< saved; that a folder without rows was written with
+    std::string empty_schema{};       ///< saved; that a folder without rows was written with
+    std::string root{};               ///< the folder above all that the paths name, with a final slash
+    std::string table_id{};           ///< of a Delta table
+    std::int64_t table_version = -1;  ///< the same
+};
+
+/// A column that numbers the rows of a file.
+struct range_index {
+    std::string name{};
+    std::int64_t start = 0;
+    std::int64_t step = 1;
 };
 
 /// A part of one file that can be read independently.
@@ -80,6 +104,8 @@ struct split {
     std::optional<double> best{};
     /// Set if it is only some of the rows of a Parquet row group: how many of those come before `first_row`.
     std::optional<std::int64_t> leading_rows{};
+    std::optional<range_index> index{};
+    bool is_sampled = false;  ///< inspection has seen all values of this part of a CSV file
 };
 
 /// An order of rows by one column, whose final type the row type or the listing gives.
@@ -88,18 +114,20 @@ struct ranking {
     bool is_descending = false;
 };
 
-/// A likely loss in reading a column. It is a warning if the plan uses that column.
-struct column_doubt {
-    std::string column{};
-    bad_record what{};
-};
+/// Keys in the metadata of a source's columns. A mixed one is text that has numbers, so its order means nothing until it is declared. @{
+inline constexpr const char* mixed_key = "covey.mixed";
+inline constexpr const char* period_key = "covey.period";
+/// @}
+
+/// Where an option for reading would tidy a file, by the name of that option.
+using option_notes = std::map<std::string, bad_record>;
 
 /// What reading the metadata of some files has found.
 struct inspection {
     std::vector<std::pair<std::string, std::string>> schemas{};  ///< each distinct saved schema, after the first file that has it
     std::vector<split> splits{};                                 ///< in order
     std::vector<bad_record> skipped{};
-    std::vector<column_doubt> doubts{};  ///< the first for each column
+    option_notes notes{};
 };
 
 /// Yields batches, and then null.
@@ -147,21 +175,44 @@ inspection inspect_files(const source& from, const listing& files, std::int64_t 
 /// `json_chunks` returns nothing if the start is all there is, and `infer_json_chunk` returns a saved schema. @{
 std::vector<split> json_chunks(const input_file& file);
 std::string infer_json_chunk(const source& from, const split& chunk);
-/// Merges the saved schemas of a file's chunks, in order. If they disagree, it reads the file to find the majority.
-std::string merge_json_chunks(const source& from, const std::vector<split>& chunks, const std::vector<std::string>& schemas);
-/// Returns the saved schema that inspection has found, without the types that the whole file has outvoted.
-std::string correct_json_sample(const std::string& sample, const std::string& whole);
+/// Merges the saved schemas of a file's chunks, in order.
+std::string merge_json_chunks(const std::vector<std::string>& schemas);
 /// Makes a split use the merged schema.
 void set_json_columns(split& part, const std::string& schema);
 /// @}
+
+/// Returns the saved columns of a split of a CSV file that have these names, or all if there are no names.
+std::string infer_csv_split(const source& from, const split& part, const std::vector<std::string>& names);
 
 /// Throws if a CSV file seems to lack the header that another has. Returns that doubt instead if the user has said that all have one.
 std::optional<bad_record> check_headers(const source& from, const listing& files,
                                         const std::vector<std::pair<std::string, std::string>>& schemas);
 
-/// Returns the plain schema of the source: that of the row type, or else the union of the files' columns, the partition columns and the
-/// path column. `schemas` is the concatenation of all inspections' `schemas`.
+struct united_columns {
+    schema_ptr marked{};    ///< of the source, with `mixed_key` and `period_key`
+    schema_ptr of_files{};  ///< stands for all of `schemas` in a later call; null if the files do not decide the columns
+};
+
+/// Returns the columns of the row type, or else the union of the files' columns, the partition columns and the path column. `schemas` is
+/// the concatenation of all inspections' `schemas`. Text is parsed with the saved `table_types`, where it has such a column.
+united_columns unite_columns(const source& from, const listing& files, const std::vector<std::pair<std::string, std::string>>& schemas,
+                             const std::string& table_types);
+/// The same as a plain schema.
 schema_ptr source_schema(const source& from, const listing& files, const std::vector<std::pair<std::string, std::string>>& schemas);
+
+struct file_digest {
+    std::uint64_t content = 0;
+    std::vector<std::uint64_t> heads{};  ///< see offered_file
+};
+
+/// Reads whole files, of which it gets the first splits. `schema` is that of the source, saved.
+std::vector<file_digest> digest_files(const source& from, file_format format, const std::string& schema,
+                                      const std::vector<split>& first_splits);
+
+/// For a Delta table that has been read before: takes the files into which recorded ones have been compacted out of the listing, and
+/// returns them. The other files of those compactions come back into it. Throws if a file may have recorded rows for another reason.
+std::vector<input_file> follow_rewrites(const source& from, listing& live, const table_mark& last,
+                                        function_ref<bool(const input_file&)> is_recorded);
 
 /// Opens a split. Reading it twice yields the same rows in the same order.
 std::unique_ptr<batch_reader> open_split(const source& from, file_format format, const split& part, const scan_request& request);

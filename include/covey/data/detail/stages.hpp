@@ -1,7 +1,6 @@
 // The physical plan: stages of fused steps, with columns and predicates pushed down. No I/O.
 #pragma once
 
-#include <covey/core/function.hpp>
 #include <covey/data/detail/worker.hpp>
 
 #include <cstdint>
@@ -52,6 +51,7 @@ struct branch {
     std::uint32_t input_id = 0;
     std::vector<segment> segments = std::vector<segment>(1);  ///< all but the first have a pool
     std::vector<early_filter> early_filters{};
+    std::vector<std::string> ordered{};  ///< see text_uses
 };
 
 /// A union has several branches, whose partitions follow each other.
@@ -60,23 +60,28 @@ struct stage_plan {
     sink output{};
 };
 
-/// Raise this when a plan gets other stages, partitions or values, and keep the optimizer able to describe the earlier stages. A write
-/// that an earlier engine began is then still recognized, and starts over.
-constexpr int engine_version = 9;
+/// Raise this when a plan gets other stages, partitions or values. The partitions that another engine has finished are never kept.
+constexpr int engine_version = 10;
 
 struct physical_plan {
     std::vector<stage_plan> stages{};              ///< each reads only earlier ones, and the last gives the result
     std::vector<operator_statistics> operators{};  ///< by id, with their names and stages
-    std::vector<std::string> explanations{};       ///< of a result that is written or stored: `explain` by each engine, the first one first
     user_code code{};                              ///< also that which made the stored inputs
-    bool is_clustered = false;                     ///< each task of a write sorts by itself, where earlier engines had a shuffle
-    std::string shape{};                           ///< the last explanation, without the paths of the sources
+    std::string shape{};                           ///< of a result that is written or stored: `explain` without the paths of the sources
 };
+
+inline std::vector<const scan_plan*> scans_of(const physical_plan& what) {
+    std::vector<const scan_plan*> all;
+    for (const stage_plan& each_stage : what.stages) {
+        for (const branch& each : each_stage.branches) {
+            if (const auto* const scan = std::get_if<scan_plan>(&each.input)) all.push_back(scan);
+        }
+    }
+    return all;
+}
 
 physical_plan optimize(const plan& what, const sink& output, const std::string& output_name);
 std::string explain(const physical_plan& what);
-/// The same as if the user had given each source these paths in place of its own.
-std::string explain_with_paths(const physical_plan& what, function_ref<std::vector<std::string>(std::vector<std::string>)> paths_for);
 
 /// Returns true if the list has this name, in any letter case.
 bool mentions(const std::vector<std::string>& names, std::string_view name);

@@ -31,15 +31,13 @@ struct error_policy {
 
 /// Hashes of one function, or of all in a plan. Each is 0 if there is nothing to hash.
 struct user_code {
-    bool is_called = false;             ///< the rows may differ from one attempt to the next
-    std::uint64_t names = 0;            ///< comparable only within one build
-    std::uint64_t arguments = 0;        ///< and captures
-    std::uint64_t sources = 0;          ///< code that is not in the program's file
-    bool has_hidden_arguments = false;  ///< objects, actors or addresses, whose contents `arguments` does not cover
+    bool is_called = false;       ///< the rows may differ from one attempt to the next
+    std::uint64_t names = 0;      ///< comparable only within one build
+    std::uint64_t arguments = 0;  ///< and captures, without objects, actors and addresses
+    std::uint64_t sources = 0;    ///< code that is not in the program's file
 
     void add(const user_code& other) noexcept {
         is_called = is_called || other.is_called;
-        has_hidden_arguments = has_hidden_arguments || other.has_hidden_arguments;
         fold(names, other.names);
         fold(arguments, other.arguments);
         fold(sources, other.sources);
@@ -48,7 +46,6 @@ struct user_code {
     template <class Argument>
     void add_argument(const Argument& value) {
         const auto read = [this](const std::string& bytes, const auto& handles) {
-            has_hidden_arguments = has_hidden_arguments || !handles.empty();
             if (handles.empty()) fold(arguments, fnv1a(bytes));  // a handle has another id in each run
         };
         packed::from(value).serialize(read);
@@ -67,11 +64,7 @@ struct user_code {
             const auto* const bytes = reinterpret_cast<const char*>(std::addressof(closure));
             std::string values;
             for (std::size_t i = 0; i < sizeof(Closure); ++i) {
-                if (members.kinds[i] == value_kind) {
-                    values += bytes[i];
-                } else if (members.kinds[i] != wire::detail::byte_kind::padding) {
-                    has_hidden_arguments = true;
-                }
+                if (members.kinds[i] == value_kind) values += bytes[i];
             }
             fold(arguments, fnv1a(values));
         }

@@ -6,7 +6,9 @@
 #include <covey/data/detail/execution.hpp>
 #include <covey/data/rows.hpp>
 #include <covey/sched/blocking.hpp>
+#include <covey/util/hex.hpp>
 
+#include <arrow/util/key_value_metadata.h>
 #include <arrow/util/string.h>
 
 #include <algorithm>
@@ -25,92 +27,35 @@ inline std::uint64_t hash_options(const source& from) {
     return fnv1a(as_text(bytes.view()));
 }
 
-inline std::uint64_t hash_file(const input_file& file) {
-    const std::uint64_t hash =
-        hash_combine(fnv1a(file.path), static_cast<std::uint64_t>(file.size)) ^ static_cast<std::uint64_t>(file.modified);
-    if (!file.deleted) return hash;
-    return hash_combine(hash, fnv1a(file.deleted->path + file.deleted->inline_bytes + std::to_string(file.deleted->offset)));
-}
-
-/// Tells apart the ways in which an append may read a file. The output checks the types of the columns.
-inline std::uint64_t hash_reading(const scan_plan& scan) {
-    source from = scan.from;
-    from.column_types.clear();
-    return hash_combine(hash_options(from), scan.id);
-}
-
-/// As in the engines before the eighth.
-inline bool has_shuffle(const physical_plan& what) noexcept { return what.stages.size() > 1 || what.is_clustered; }
-
-/// Returns true if the partitions or their values depend on how expressions are typed, keys are hashed or blocks are encoded.
-inline bool depends_on_engine(const physical_plan& what) {
-    const auto computes = [](const step& each) {
-        return std::holds_alternative<filter_step>(each.what) || std::holds_alternative<column_step>(each.what);
-    };
-    for (const branch& each : what.stages[0].branches) {
-        if (std::holds_alternative<stored_node>(each.input)) return true;
-        for (const segment& part : each.segments) {
-            if (std::ranges::any_of(part.steps, computes)) return true;
+/// Covers the plan and all its input, whatever the layout.
+inline std::uint64_t fingerprint_of(const execution& run) {
+    std::uint64_t hash = hash_combine(fnv1a(run.what.shape), run.what.code.arguments);
+    const auto add = [&hash](std::uint64_t value) { hash = hash_combine(hash, value); };
+    for (const stage_plan& each_stage : run.what.stages) {
+        for (const branch& each : each_stage.branches) {
+            if (const auto* const scan = std::get_if<scan_plan>(&each.input)) {
+                const listing& found = run.listings.at(scan);
+                add(hash_options(scan->from));
+                for (const input_file& file : found.files) add(hash_file(file));
+                add(fnv1a(found.partition_schema + found.schema));
+            } else if (const auto* const memory = std::get_if<memory_node>(&each.input)) {
+                for (const batch& rows : memory->batches) add(hash_contents(rows));
+            } else if (const auto* const stored = std::get_if<stored_node>(&each.input)) {
+                add(stored->blocks->fingerprint());
+            }
         }
     }
-    return has_shuffle(what);
-}
-
-inline bool uses_pool(const physical_plan& what) {
-    const auto has_pool = [](const branch& each) { return each.segments.size() > 1; };
-    return std::ranges::any_of(what.stages, [&has_pool](const stage_plan& each) { return std::ranges::any_of(each.branches, has_pool); });
+    return hash;
 }
 
 COVEY_INLINE task<void> list_inputs(execution* run) {
     auto list = [run] {
-        for (const stage_plan& each_stage : run->what.stages) {
-            for (const branch& each : each_stage.branches) {
-                if (const auto* const scan = std::get_if<scan_plan>(&each.input)) run->listings[scan] = list_files(scan->from);
-            }
-        }
+        for (const scan_plan* const scan : scans_of(run->what)) run->listings[scan] = list_files(scan->from);
     };
     co_await blocking(list);
     co_await choose_key_types(run);
-    auto fingerprint = [run] {
-        fingerprint_list& hashes = run->fingerprints;
-        const bool is_kept = !run->what.explanations.empty();
-        for (std::size_t i = 0; is_kept && i < hashes.size(); ++i) {
-            hashes[i] = fnv1a(i < 8 ? run->what.explanations[i] : run->what.shape);
-            // The sixth engine differs from the fifth only in the partitions before a pool, and the seventh in Hive keys and
-            // in the blocks of its shuffles.
-            if (i != 0 && depends_on_engine(run->what)) hashes[i] = hash_combine(hashes[i], std::min<std::size_t>(i + 1, 5));
-            if (i >= 5 && uses_pool(run->what)) hashes[i] = hash_combine(hashes[i], 6);
-            if (i >= 6 && has_shuffle(run->what)) hashes[i] = hash_combine(hashes[i], 7);
-        }
-        const auto add = [&hashes](auto value) {
-            for (std::uint64_t& hash : hashes) hash = hash_combine(hash, static_cast<std::uint64_t>(value));
-        };
-        for (const stage_plan& each_stage : run->what.stages) {
-            for (const branch& each : each_stage.branches) {
-                if (const auto* const scan = std::get_if<scan_plan>(&each.input)) {
-                    const listing& found = run->listings.at(scan);
-                    add(hash_options(scan->from));
-                    for (const input_file& file : found.files) add(hash_file(file));
-                    if (found.schema.empty() && load_schema(found.partition_schema)->num_fields() != 0) {
-                        for (std::size_t i = 6; i < hashes.size(); ++i) hashes[i] = hash_combine(hashes[i], fnv1a(found.partition_schema));
-                    }
-                    if (const schema_ptr table = load_schema(found.schema);
-                        table != nullptr && table->num_fields() != 0 && table->field(0)->HasMetadata()) {
-                        add(fnv1a(found.schema));  // a mapped column is renamed without a change to any file
-                    }
-                } else if (const auto* const memory = std::get_if<memory_node>(&each.input)) {
-                    for (const batch& rows : memory->batches) add(is_kept ? hash_contents(rows) : 0);
-                } else if (const auto* const stored = std::get_if<stored_node>(&each.input)) {
-                    std::ranges::transform(hashes, stored->blocks->fingerprints(), hashes.begin(),
-                                           [](std::uint64_t a, std::uint64_t b) { return hash_combine(a, b); });
-                    const fingerprint_list for_any_layout = hashes;
-                    for (const row_ranges& ranges : stored->blocks->partitions()) add(total_rows(ranges));
-                    std::copy(for_any_layout.begin() + 7, for_any_layout.end(), hashes.begin() + 7);
-                }
-            }
-        }
-    };
-    co_await blocking(fingerprint);
+    auto fingerprint = [run] { run->fingerprint = fingerprint_of(*run); };
+    if (!run->what.shape.empty()) co_await blocking(fingerprint);
     environment& env = service_host::of(co_await get_context()).calls().env();
     for (const auto& each : run->listings) run->record(env, each.second);
 }
@@ -172,7 +117,7 @@ inline task<inspection> inspect_listing(execution* run, std::int64_t split_bytes
         }
         std::ranges::move(each.splits, std::back_inserter(whole.splits));
         std::ranges::move(each.skipped, std::back_inserter(whole.skipped));
-        std::ranges::move(each.doubts, std::back_inserter(whole.doubts));
+        whole.notes.merge(each.notes);
     }
     co_return whole;
 }
@@ -199,22 +144,34 @@ inline task<void> infer_whole_json(execution* run, const source* from, const lis
 
     auto merge = [&] {
         std::map<std::string, std::string> by_path;
-        const std::size_t samples = found->schemas.size();
         for (std::size_t i = 0; i < chunks.size(); ++i) {
-            std::string merged = merge_json_chunks(*from, chunks[i], schemas[i]);
+            std::string merged = merge_json_chunks(schemas[i]);
             if (merged.empty()) continue;
             found->schemas.emplace_back(all->files[i].path, merged);
             by_path.emplace(all->files[i].path, std::move(merged));
-        }
-        for (auto& entry : std::span(found->schemas).first(samples)) {
-            if (const auto at = by_path.find(entry.first); at != by_path.end())
-                entry.second = correct_json_sample(entry.second, at->second);
         }
         for (split& each : found->splits) {
             if (const auto at = by_path.find(each.file.path); at != by_path.end()) set_json_columns(each, at->second);
         }
     };
     co_await blocking(merge);
+}
+
+/// Adds the kinds of value that CSV files have after their sample, in the columns that the plan reads.
+inline task<void> infer_whole_csv(execution* run, const source* from, const column_demand* columns, inspection* found) {
+    std::vector<const split*> work;
+    for (const split& each : found->splits) {
+        if (!each.is_sampled && (columns->wants_all || !columns->wanted.empty())) work.push_back(&each);
+    }
+    const std::vector<std::string> names = columns->wants_all ? std::vector<std::string>() : columns->wanted;
+    std::vector<std::string> schemas(work.size());
+    // NOLINTNEXTLINE(cppcoreguidelines-avoid-capturing-lambda-coroutines): it outlives its calls
+    const auto infer = [&](std::size_t i) -> task<void> { schemas[i] = co_await remote(fn<infer_csv_split>, *from, *work[i], names); };
+    co_await for_each_index(0, work.size(), static_cast<std::size_t>(2 * run->workers), infer);
+    std::set<std::string> seen{""};
+    for (std::size_t i = 0; i < work.size(); ++i) {
+        if (seen.insert(schemas[i]).second) found->schemas.emplace_back(work[i]->file.path, std::move(schemas[i]));
+    }
 }
 
 /// Returns the files that have splits, with the source's schema.
@@ -273,7 +230,6 @@ struct scan_hints {
     const top_step* top = nullptr;    ///< gets every row of the scan, with its first key unchanged
     bool prefers_few_tasks = false;   ///< each task fills a hash table with about the same keys
     std::int64_t batch_size = 0;      ///< of the first pool that gets the rows, if there is one
-    bool is_written = false;          ///< its tasks write the output
     bool is_resumed_work = false;     ///< its tasks call users' code and write, so a resumed write keeps their work
 };
 
@@ -283,14 +239,14 @@ inline bool may_rank(const scan_plan& scan, const listing& all, const top_step* 
            scan.from.on_bad_input == bad_input::fail;
 }
 
-inline std::vector<split_identity> identify_splits(const std::vector<split>& splits, const std::set<std::uint64_t>& appended) {
-    std::vector<split_identity> all;
+inline std::vector<std::uint64_t> hash_splits(const std::vector<split>& splits) {
+    std::vector<std::uint64_t> all;
     all.reserve(splits.size());
     for (const split& each : splits) {
         byte_buffer bytes;
         wire::encode(bytes, hash_file(each.file), each.file.partition_values, each.begin, each.end, each.details);
         if (each.leading_rows) wire::encode(bytes, each.first_row, each.rows);
-        all.push_back({fnv1a(as_text(bytes.view())), each.file.modified, appended.contains(hash_file(each.file))});
+        all.push_back(fnv1a(as_text(bytes.view())));
     }
     return all;
 }
@@ -316,44 +272,59 @@ inline std::vector<split> cut_row_groups(std::vector<split> splits, std::int64_t
     return all;
 }
 
-/// Returns what all partitions of a scan depend on: its options, and the columns that the plan reads. If it has to cover all
-/// columns, further values follow for the source as it was before its last ones appeared, unless those are certain to change the result.
-inline std::vector<std::uint64_t> scan_contexts(const input_parts& parts, const scan_plan& scan, const scan_input& input,
-                                                arrow::FieldVector read, const schema_ptr& keys, bool calls_user) {
-    constexpr std::size_t new_columns_max = 64;
-    const auto context_of = [&input](const std::string& saved) { return hash_combine(hash_options(input.from), fnv1a(saved)); };
-    if (!scan.columns.wants_all && parts.engine >= 9) {
-        std::ranges::sort(read, {}, [](const auto& field) { return field->name(); });
-        return {context_of(save_schema(arrow::schema(std::move(read))))};
+/// Returns the saved columns of the output of an append that no step of the plan computes, so that they come from a source as they are.
+inline std::string table_types_for(const execution& run) {
+    const schema_ptr table = load_schema(run.appended_columns);
+    if (table == nullptr) return {};
+    std::vector<std::string> computed;
+    for (const stage_plan& each_stage : run.what.stages) {
+        for (const branch& each : each_stage.branches) {
+            if (each.segments.size() > 1) return {};
+            for (const step& one : each.segments[0].steps) {
+                if (const auto* const function = std::get_if<function_step>(&one.what); function != nullptr && !function->is_filter)
+                    return {};
+                if (const auto* const column = std::get_if<column_step>(&one.what)) computed.push_back(column->name);
+                if (const auto* const explode = std::get_if<explode_step>(&one.what)) computed.push_back(explode->column);
+                if (const auto* const rename = std::get_if<rename_step>(&one.what))
+                    computed.insert(computed.end(), {rename->from, rename->to});
+                if (const auto* const aggregate = std::get_if<aggregate_step>(&one.what)) {
+                    for (const aggregation& result : aggregate->results) computed.push_back(result.name());
+                }
+            }
+        }
     }
-    std::vector<std::uint64_t> contexts{context_of(input.schema)};
-    if (parts.irreplaceable == 0 || (scan.columns.wants_all && !calls_user)) return contexts;
-    arrow::FieldVector fields = load_schema(input.schema)->fields();
-    const auto is_in_files = [&](const auto& field) {
-        return field->name() != input.from.path_column && (keys == nullptr || keys->GetFieldIndex(field->name()) < 0);
-    };
-    for (auto i = std::ssize(fields) - 1; i > 0 && contexts.size() <= new_columns_max; --i) {
-        if (!is_in_files(fields.begin()[i])) continue;
-        if (!scan.columns.wants_all && mentions(scan.columns.wanted, fields.begin()[i]->name())) break;
-        fields.erase(fields.begin() + i);
-        contexts.push_back(context_of(save_schema(arrow::schema(fields))));
-    }
-    return contexts;
+    arrow::FieldVector fields = table->fields();
+    std::erase_if(fields, [&computed](const auto& field) { return mentions(computed, field->name()); });
+    return save_schema(arrow::schema(std::move(fields)));
 }
 
-/// Warns once of each column that the plan uses. A doubt without a column is about whole rows.
-inline void warn_of(const std::vector<column_doubt>& doubts, const scan_plan& scan, environment& env) {
-    constexpr std::size_t warnings_max = 20;
-    const schema_ptr row = load_schema(scan.from.row_schema);
-    std::set<std::string> named;
-    for (const column_doubt& each : doubts) {
-        const bool is_used = each.column.empty() || ((scan.columns.wants_all || mentions(scan.columns.wanted, each.column)) &&
-                                                     (row == nullptr || find_column(*row, each.column) >= 0));
-        if (is_used && named.size() < warnings_max && named.insert(each.column).second) env.log(log_level::warning, each.what.text());
+/// Throws if the plan uses the order of a column that has numbers and text.
+inline void note_mixed(execution& run, const branch& what, const std::string& name) {
+    if (mentions(what.ordered, name) || mentions(what.ordered, name + "_right")) {
+        throw data_error("column \"" + name +
+                         "\" is text, because it has numbers and other values, or numbers that no type holds; to sort, "
+                         "compare or sum it, declare its type in column_types, as in \"" +
+                         name + "=string\" or \"" + name + "=double\"");
+    }
+    run.mixed_columns.push_back(name);
+}
+
+/// Throws for a column that the plan cannot use as it does.
+inline void check_marks(execution& run, const branch& what, const arrow::Schema& columns) {
+    for (const int index : wanted_columns(columns, std::get<scan_plan>(what.input).columns)) {
+        const arrow::Field& field = *columns.field(index);
+        if (!field.HasMetadata()) continue;
+        if (field.metadata()->Contains(mixed_key)) note_mixed(run, what, field.name());
+        if (field.metadata()->Contains(period_key)) {
+            throw data_error("column \"" + field.name() +
+                             "\" has periods of pandas; call to_timestamp() before writing the file, or declare \"" + field.name() +
+                             "=int64\" in column_types to read their numbers since 1970");
+        }
     }
 }
 
-inline task<bound_branch> bind_scan(execution* run, const scan_plan* scan, scan_hints* hints) {
+inline task<inspected_scan> inspect_scan(execution* run, const branch* what, scan_hints* hints) {
+    const scan_plan* const scan = &std::get<scan_plan>(what->input);
     std::vector<expression>& early = hints->early;
     std::optional<ranking> order;
     const listing& all = run->listings.at(scan);
@@ -364,14 +335,18 @@ inline task<bound_branch> bind_scan(execution* run, const scan_plan* scan, scan_
     std::optional<expression> filter = with_conditions(scan->filter, early, *known);
     const std::int64_t split_bytes = split_bytes_for(*run, scan, hints->batch_size != 0);
     inspection found = co_await inspect_listing(run, split_bytes, &shared.from, &all, &filter, &order);
-    if (all.format == file_format::json_lines && !is_schema_known) co_await infer_whole_json(run, &shared.from, &all, &found);
-
-    bool prunes_again = false;
+    if (const auto earlier = run->earlier_columns.find(scan); earlier != run->earlier_columns.end() && !earlier->second.empty())
+        found.schemas.emplace(found.schemas.begin(), "the files that were appended", earlier->second);
     environment& env = service_host::of(co_await get_context()).calls().env();
+    if (const std::optional<bad_record> doubt = check_headers(scan->from, all, found.schemas)) env.log(log_level::warning, doubt->text());
+    if (all.format == file_format::json_lines && !is_schema_known) co_await infer_whole_json(run, &shared.from, &all, &found);
+    if (all.format == file_format::csv && !is_schema_known) co_await infer_whole_csv(run, &shared.from, &scan->columns, &found);
+
+    united_columns columns;
+    bool prunes_again = false;
     auto unify = [&] {
-        if (const std::optional<bad_record> doubt = check_headers(scan->from, all, found.schemas))
-            env.log(log_level::warning, doubt->text());
-        schema_ptr unified = source_schema(scan->from, all, found.schemas);
+        columns = unite_columns(scan->from, all, found.schemas, table_types_for(*run));
+        schema_ptr unified = plain_schema(*columns.marked);
         filter = with_conditions(scan->filter, early, *unified);
         prunes_again = all.format == file_format::parquet && !is_schema_known && filter && can_prune(*filter, unified);
         return unified;
@@ -379,13 +354,15 @@ inline task<bound_branch> bind_scan(execution* run, const scan_plan* scan, scan_
     const schema_ptr schema = co_await blocking(unify);
     // The files may spell a partition column differently.
     const auto was_misapplied = [&](const expression& each) { return has_columns_of(*known, each) && !has_columns_of(*schema, each); };
-    if (std::erase_if(early, was_misapplied) != 0) co_return co_await bind_scan(run, scan, hints);
-    warn_of(found.doubts, *scan, env);
+    if (std::erase_if(early, was_misapplied) != 0) co_return co_await inspect_scan(run, what, hints);
+    check_marks(*run, *what, *columns.marked);
+    for (const auto& each : found.notes) env.log(log_level::warning, each.second.text());
     shared.schema = save_schema(schema);
     for (const std::string& name : scan->columns.required) column_index(*schema, name);
     shared.columns = wanted_columns(*schema, scan->columns);
 
-    if (!filter && may_rank(*scan, all, hints->top)) {
+    const bool is_recorded = run->what.stages.back().output.what == sink::kind::file;  // a ledger needs every file that has a part in it
+    if (!filter && !is_recorded && may_rank(*scan, all, hints->top)) {
         const sort_key& key = hints->top->keys[0];
         if (const int index = find_column(*schema, key.column); index >= 0) order = {schema->field(index)->name(), key.is_descending};
     }
@@ -399,18 +376,21 @@ inline task<bound_branch> bind_scan(execution* run, const scan_plan* scan, scan_
         if (!order || 4 * total_rows(pruned.splits) <= 3 * total_rows(found.splits)) found.splits = std::move(pruned.splits);
         std::ranges::move(pruned.skipped, std::back_inserter(found.skipped));
     }
-    std::vector<split> splits = std::move(found.splits);
-    if (run->what.stages.back().output.what == sink::kind::file) {
-        for (const split& each : splits) run->unpruned[scan].insert(hash_file(each.file));
-    }
-    if (run->parts && run->parts->engine >= 9 && hints->is_resumed_work && all.format == file_format::parquet)
-        splits = cut_row_groups(std::move(splits), split_bytes, hints->batch_size != 0);
     const partition_result skipped_files{.skipped = std::move(found.skipped)};
     run->record(env, skipped_files);
+    co_return inspected_scan{std::move(shared), std::move(found.splits), split_bytes, filter ? conjuncts_of(*filter).size() : 0,
+                             save_schema(columns.of_files)};
+}
 
+inline bound_branch bind_scan(const execution& run, const scan_plan& scan, inspected_scan found, const scan_hints& hints) {
+    const bool is_parquet = found.input.format == file_format::parquet;
+    std::vector<split> splits = std::move(found.splits);
+    if (run.parts && hints.is_resumed_work && is_parquet)
+        splits = cut_row_groups(std::move(splits), found.split_bytes, hints.batch_size != 0);
+    const schema_ptr schema = load_schema(found.input.schema);
     arrow::FieldVector fields;
-    for (const int index : shared.columns) fields.push_back(schema->field(index));
-    bound_branch bound{.schema = save_schema(arrow::schema(fields)), .conditions = filter ? conjuncts_of(*filter).size() : 0};
+    for (const int index : found.input.columns) fields.push_back(schema->field(index));
+    bound_branch bound{.schema = save_schema(arrow::schema(fields)), .conditions = found.conditions};
     constexpr std::int64_t cost_of_opening = 4 << 10;
     constexpr std::int64_t guessed_row_bytes = 256;
     std::vector<std::int64_t> sizes;
@@ -420,37 +400,32 @@ inline task<bound_branch> bind_scan(execution* run, const scan_plan* scan, scan_
         rows += std::min<std::int64_t>(each.rows >= 0 ? each.rows : each.bytes / guessed_row_bytes, INT32_MAX);
         const std::int64_t wanted_bytes = each.bytes / std::max(schema->num_fields(), 1) * std::ssize(fields);
         bound.bytes += wanted_bytes;
-        sizes.push_back((hints->prefers_few_tasks && all.format == file_format::parquet ? wanted_bytes : each.bytes) + cost_of_opening);
+        sizes.push_back((hints.prefers_few_tasks && is_parquet ? wanted_bytes : each.bytes) + cost_of_opening);
     }
     bound.rows = rows;
-    const std::int64_t share = std::reduce(sizes.begin(), sizes.end()) / pool_partitions(run->layout, rows, hints->batch_size);
-    const std::int64_t size_max = std::min(share, 4 * run->layout.sizes.block);
-    std::vector<std::size_t> ends = hints->prefers_few_tasks ? plan_equal_tasks(sizes, run->layout.workers, 8 * run->layout.sizes.block)
-                                                             : plan_tasks(sizes, run->layout.workers, size_max);
-    if (run->parts) {
-        const std::vector<std::uint64_t> contexts =
-            scan_contexts(*run->parts, *scan, shared, fields, load_schema(all.partition_schema), hints->is_resumed_work);
-        const std::set<std::uint64_t> appended =
-            hints->is_written ? run->parts->appended_by(hash_reading(*scan)) : std::set<std::uint64_t>();
-        arrangement arranged = run->parts->arrange(scan->id, contexts[0], identify_splits(splits, appended), split_bytes, ends,
-                                                   std::span(contexts).subspan(1));
-        std::vector<bool> is_read(splits.size());
-        for (const std::size_t index : arranged.order) is_read[index] = true;
-        for (std::size_t i = 0; i < splits.size(); ++i) {
-            if (!is_read[i]) run->parts->omitted[hash_reading(*scan)].insert(hash_file(splits[i].file));
-        }
-        std::vector<split> listed = std::exchange(splits, {});
-        for (const std::size_t index : arranged.order) splits.push_back(std::move(listed[index]));
+    const std::int64_t share = std::reduce(sizes.begin(), sizes.end()) / pool_partitions(run.layout, rows, hints.batch_size);
+    const std::int64_t size_max = std::min(share, 4 * run.layout.sizes.block);
+    std::vector<std::size_t> ends = hints.prefers_few_tasks ? plan_equal_tasks(sizes, run.layout.workers, 8 * run.layout.sizes.block)
+                                                            : plan_tasks(sizes, run.layout.workers, size_max);
+    if (run.parts) {
+        const std::uint64_t context = hash_combine(hash_options(found.input.from), fnv1a(bound.schema));
+        arrangement arranged = run.parts->arrange(scan.id, context, hash_splits(splits), found.split_bytes, ends);
         ends = std::move(arranged.ends);
         bound.parts = std::move(arranged.names);
     }
+    for (gap_splits& each : found.gaps) {
+        std::ranges::move(each.splits, std::back_inserter(splits));
+        ends.push_back(splits.size());
+        bound.parts.push_back(std::string(retry_start) + util::to_hex(each.hash));
+        bound.gaps.push_back(each.gap);
+    }
     bound.partitions = ends.size();
-    bound.input_of = [shared = std::move(shared), splits = std::move(splits), ends = std::move(ends)](std::size_t index) {
+    bound.input_of = [shared = std::move(found.input), splits = std::move(splits), ends = std::move(ends)](std::size_t index) {
         partition_input input{shared};
         for (std::size_t i = index == 0 ? 0 : ends[index - 1]; i < ends[index]; ++i) input.scan->splits.push_back(splits[i]);
         return input;
     };
-    co_return bound;
+    return bound;
 }
 
 // ---- generated and stored rows

@@ -57,13 +57,14 @@ inline std::string scan_name(const scan_plan& scan, const std::vector<std::strin
     return name;
 }
 
-/// Walks the tree from the result to the sources. For an earlier engine, only the names in the result are of use.
+/// Walks the tree from the result to the sources.
 class optimizer {
     using branches = std::vector<branch>;
     using filters = std::vector<expression>;
 
 public:
-    optimizer(int engine, bool adds_files) noexcept : m_engine(engine), m_adds_files(adds_files) {}
+    /// `write` is null unless the plan is that of a write.
+    explicit optimizer(const output_request* write) noexcept : m_write(write) {}
 
     physical_plan run(const plan& what, const sink& output, std::string output_name) && {
         end_stage(lower(what, output.what == sink::kind::count ? only({}) : column_demand{}, {}), output, std::move(output_name));
@@ -89,11 +90,13 @@ private:
         const request asked{what.get(), std::move(columns), std::move(pruning), std::move(early)};
         const std::size_t operands = m_texts.operands.size();
         const std::size_t fields = m_texts.fields.size();
+        std::vector<std::string> ordered = m_texts.ordered;
         if (const auto* const each = std::get_if<step::operation>(&what->what)) m_texts.add(*each);
-        if (const auto* const pool = std::get_if<pool_node>(&what->what)) m_texts.add(pool->input);
+        if (const auto* const pool = std::get_if<pool_node>(&what->what)) m_texts.add_function(pool->input, false);
         branches all = std::visit([&](const auto& each) { return lower(each, asked); }, what->what);
         m_texts.operands.resize(operands);
         m_texts.fields.resize(fields);
+        m_texts.ordered = std::move(ordered);
         return all;
     }
     branches lower(const step::operation& what, const request& asked) {
@@ -107,6 +110,7 @@ private:
     branches begin_branch(decltype(branch::input) input, std::string name) {
         branches one(1);
         one[0].input = std::move(input);
+        one[0].ordered = m_texts.ordered;
         one[0].input_id = add_operator(std::move(name));
         return one;
     }
@@ -172,8 +176,7 @@ private:
     }
     branches lower(const select_step& how, request asked) {
         const auto is_selected = [&how](const std::string& name) { return std::ranges::find(how.columns, name) != how.columns.end(); };
-        std::erase_if(asked.pruning,
-                      [&](const expression& each) { return m_engine >= 2 && !std::ranges::all_of(each.columns(), is_selected); });
+        std::erase_if(asked.pruning, [&](const expression& each) { return !std::ranges::all_of(each.columns(), is_selected); });
         return append(lower(asked.at->inputs[0], only(how.columns), asked.pruning), how, "select " + listed(how.columns));
     }
     branches lower(const drop_step& how, request asked) {
@@ -244,25 +247,17 @@ private:
         }
         const std::string name =
             "aggregate " + listed(results) + (how.keys.empty() ? "" : (results.empty() ? "by " : " by ") + listed(how.keys));
-        const auto uses = [&how](aggregation::kind function) {
-            return std::ranges::count(how.results, function, &aggregation::function) != 0;
-        };
-        const bool counts_distinct = uses(aggregation::kind::count_distinct);
-        branches all;
-        if (m_engine < 3 && (counts_distinct || uses(aggregation::kind::stddev) || uses(aggregation::kind::variance))) {
-            all = narrow(asked.at->inputs[0], only(inputs));
-        } else {
-            all = lower(asked.at->inputs[0], only(inputs), {});
-            if (counts_distinct) all = gather_equal_values(std::move(all), how);
-            how.part = aggregate_step::phase::partial;
-            all = append(std::move(all), how, "partial " + name);
-        }
+        branches all = lower(asked.at->inputs[0], only(inputs), {});
+        if (std::ranges::count(how.results, aggregation::kind::count_distinct, &aggregation::function) != 0)
+            all = gather_equal_values(std::move(all), how);
+        how.part = aggregate_step::phase::partial;
+        all = append(std::move(all), how, "partial " + name);
         how.part = aggregate_step::phase::merge;
         const std::string shuffle = how.keys.empty() ? "gather" : "shuffle by " + listed(how.keys);
         return append(read_stages({store(std::move(all), hash_order(how.keys), shuffle)}), how, name);
     }
     /// With `may_cluster`, the tasks that call users' code also write, so that a resumed write keeps those calls. So do those of an
-    /// append that may read files, whose partitions then name them.
+    /// append that may read files, so that it knows the files of its failed rows.
     branches lower(const sort_step& how, const request& asked, bool may_cluster = false) {
         std::vector<std::string> keys;
         std::vector<std::string> shown;
@@ -274,24 +269,22 @@ private:
         const auto must_write = [this](const branch& each) {
             const auto* const from = std::get_if<exchange>(&each.input);
             const bool may_read_files = std::holds_alternative<scan_plan>(each.input) || (from != nullptr && from->stages.size() == 2);
-            return calls_user(each) || (m_engine >= 9 && m_adds_files && may_read_files);
+            return calls_user(each) || (m_write->is_feed() && may_read_files);
         };
-        if (may_cluster && std::ranges::any_of(all, must_write)) {
-            m_plan.is_clustered = true;
+        if (may_cluster && std::ranges::any_of(all, must_write))
             return append(std::move(all), cluster_step{how.keys}, "sort within each task by " + listed(shown));
-        }
         return append(read_stages({store(std::move(all), {ordering::kind::sort, how.keys}, "sort blocks")}), how,
                       "sort by " + listed(shown));
     }
-    branches lower(const cluster_step& how, const request& asked) { return lower(sort_step{how.keys}, asked, m_engine >= 8); }
+    branches lower(const cluster_step& how, const request& asked) {
+        return lower(sort_step{how.keys}, asked, m_write != nullptr && m_write->resume);
+    }
     branches lower(const permute_step& how, const request& asked) {
         // The order depends on all values of the rows, so it must not depend on which columns are read later.
         branches all = lower(asked.at->inputs[0], {}, {});
-        if (m_engine >= 8) {
-            all = append(std::move(all), permute_step{how.seed, permute_step::phase::assign}, "hash the rows");
-            all = read_stages({store(std::move(all), {ordering::kind::random}, "shuffle at random")});
-            all = append(std::move(all), permute_step{how.seed, permute_step::phase::spread}, "spread equal rows, if there are many");
-        }
+        all = append(std::move(all), permute_step{how.seed, permute_step::phase::assign}, "hash the rows");
+        all = read_stages({store(std::move(all), {ordering::kind::random}, "shuffle at random")});
+        all = append(std::move(all), permute_step{how.seed, permute_step::phase::spread}, "spread equal rows, if there are many");
         const std::size_t stage = store(std::move(all), {ordering::kind::random}, "shuffle at random");
         return append(read_stages({stage}), how, "permute with seed " + std::to_string(how.seed));
     }
@@ -312,17 +305,15 @@ private:
         asked.columns.required.clear();
         for (std::size_t i = 0; i < asked.columns.wanted.size(); ++i) {
             const std::string name = asked.columns.wanted[i];
-            if ((m_engine >= 2 ? arrow::internal::AsciiToLower(name) : name).ends_with(suffix))
+            if (arrow::internal::AsciiToLower(name).ends_with(suffix))
                 asked.columns.wanted.push_back(name.substr(0, name.size() - suffix.size()));
         }
         for (const expression& each : asked.pruning) {
             for (const expression& condition : conjuncts_of(each)) {
                 asked.early.push_back({condition});
-                if (m_engine < 7) continue;
                 for (expression& implied : implied_conditions(condition)) asked.early.push_back({std::move(implied)});
             }
         }
-        if (m_engine < 2) asked.early.clear();
         // Dropping rows early must not turn a match into a row of nulls.
         const std::vector<early_filter> none;
         const bool pads_left = how.kind == join_kind::right || how.kind == join_kind::full;
@@ -357,7 +348,7 @@ private:
             return lower(make_plan(*offset, {first}), asked.columns, {});
         }
         const auto* const before = std::get_if<step::operation>(&input->what);
-        if (const auto* const sort = std::get_if<sort_step>(before); sort != nullptr && m_engine >= 2) {
+        if (const auto* const sort = std::get_if<sort_step>(before)) {
             input = make_plan(*before, {make_plan(step::operation(top_step{sort->keys, how.rows}), input->inputs)});
         }
         return read_stages({store(narrow(input, asked.columns), {}, "limit " + std::to_string(how.rows), how.rows)});
@@ -373,39 +364,24 @@ private:
         return all;
     }
 
-    int m_engine;
-    bool m_adds_files;
+    const output_request* m_write;
     physical_plan m_plan;
     text_uses m_texts;  // of the nodes above the current one
 };
 
-/// `adds_files`: the plan is that of an append with `resume`.
-inline physical_plan optimize(const plan& what, const sink& output, const std::string& output_name, bool adds_files) {
-    physical_plan current = optimizer(engine_version, adds_files).run(what, output, output_name);
-    current.code = code_of(*what);
-    if (output.what != sink::kind::file && output.what != sink::kind::store) return current;
-    for (int engine = 1; engine < engine_version; ++engine)
-        current.explanations.push_back(explain(optimizer(engine, adds_files).run(what, output, output_name)));
-    current.explanations.push_back(explain(current));
-    const auto no_paths = [](const std::vector<std::string>&) { return std::vector<std::string>(); };
-    current.shape = explain_with_paths(current, no_paths);
-    return current;
+/// `write` is null unless the plan is that of a write.
+inline physical_plan optimize(const plan& what, const sink& output, const std::string& output_name, const output_request* write) {
+    physical_plan made = optimizer(write).run(what, output, output_name);
+    made.code = code_of(*what);
+    if (output.what != sink::kind::file && output.what != sink::kind::store) return made;
+    physical_plan without_paths = made;
+    for (const scan_plan* const scan : scans_of(made)) without_paths.operators[scan->id].name = scan_name(*scan, {});
+    made.shape = explain(without_paths);
+    return made;
 }
 
 COVEY_INLINE physical_plan optimize(const plan& what, const sink& output, const std::string& output_name) {
-    return optimize(what, output, output_name, false);
-}
-
-COVEY_INLINE std::string explain_with_paths(const physical_plan& what,
-                                            function_ref<std::vector<std::string>(std::vector<std::string>)> paths_for) {
-    physical_plan renamed = what;
-    for (const stage_plan& each_stage : what.stages) {
-        for (const branch& each : each_stage.branches) {
-            if (const auto* const scan = std::get_if<scan_plan>(&each.input))
-                renamed.operators[scan->id].name = scan_name(*scan, paths_for(scan->from.paths));
-        }
-    }
-    return explain(renamed);
+    return optimize(what, output, output_name, nullptr);
 }
 
 COVEY_INLINE std::string explain(const physical_plan& what) {

@@ -148,6 +148,13 @@ public:
         co_return all;
     }
 
+    /// Inspects the source of a write before its stage is bound.
+    task<void> inspect(const branch* what, const sink* output) {
+        scan_hints hints = hints_for(*what, *output);
+        inspected_scan found = co_await inspect_scan(m_run.get(), what, &hints);
+        m_run->inspected.emplace(&std::get<scan_plan>(what->input), std::move(found));
+    }
+
     std::shared_ptr<stage> make_stage(std::size_t number, bound_branches branches) {
         return std::make_shared<stage>(m_run, number, std::move(branches), m_env.random());
     }
@@ -156,7 +163,8 @@ private:
     using set_ptr = std::shared_ptr<block_set>;
 
     task<set_ptr> store(std::size_t number, bound_branches* branches) {
-        for (const bound_branch& each : *branches) {
+        for (bound_branch& each : *branches) {
+            each.partitions -= std::exchange(each.gaps, {}).size();  // only a last stage can pick their rows
             for (const std::string& name : each.parts) m_hashes[number] = hash_combine(m_hashes[number], fnv1a(name));
         }
         std::shared_ptr<stage> next = make_stage(number, std::move(*branches));
@@ -182,9 +190,9 @@ private:
     /// Covers the input of a branch that reads no files itself. The stages that it reads have run.
     std::uint64_t hash_input(const branch& what) const {
         std::uint64_t hash = what.input_id;
+        if (m_run->omitted.contains(&what)) return ~hash;
         if (const auto* const stored = std::get_if<stored_node>(&what.input)) {
-            hash = hash_combine(hash_combine(hash, stored->blocks->fingerprints()[m_run->parts->engine < 9 ? 7 : 8]),
-                                hash_layout(*stored->blocks));
+            hash = hash_combine(hash_combine(hash, stored->blocks->fingerprint()), hash_layout(*stored->blocks));
         } else if (const auto* const memory = std::get_if<memory_node>(&what.input)) {
             for (const batch& rows : memory->batches) hash = hash_combine(hash, hash_contents(rows));
         } else if (const auto* const from = std::get_if<exchange>(&what.input)) {
@@ -257,22 +265,39 @@ private:
         return bound;
     }
 
+    static std::int64_t batch_size_of(const branch& what) {
+        return what.segments.size() > 1 ? what.segments[1].pool->options.batch_size : 0;
+    }
+
+    scan_hints hints_for(const branch& what, const sink& output) const {
+        const bool is_hashed = output.order.what == ordering::kind::hash;
+        return {input_conditions(what), top_of_input(what), is_hashed && !calls_user(m_run->what), batch_size_of(what),
+                output.what == sink::kind::file && calls_user(what)};
+    }
+
     task<bound_branch> bind_input(const branch* what, const sink* output) {
         if (auto known = m_sources.extract(what)) co_return std::move(known.mapped());
         const run_layout& layout = m_run->layout;
-        const std::int64_t batch_size = what->segments.size() > 1 ? what->segments[1].pool->options.batch_size : 0;
+        const std::int64_t batch_size = batch_size_of(*what);
         if (const auto* const scan = std::get_if<scan_plan>(&what->input)) {
-            const bool is_hashed = output->order.what == ordering::kind::hash;
-            scan_hints hints{input_conditions(*what), top_of_input(*what), is_hashed && !calls_user(m_run->what), batch_size};
-            hints.is_written = output->what == sink::kind::file;
-            hints.is_resumed_work = hints.is_written && calls_user(*what);
-            co_return co_await bind_scan(m_run.get(), scan, &hints);
+            scan_hints hints = hints_for(*what, *output);
+            if (m_run->what.stages.back().output.what != sink::kind::file) {
+                inspected_scan found = co_await inspect_scan(m_run.get(), what, &hints);
+                co_return bind_scan(*m_run, *scan, std::move(found), hints);
+            }
+            if (!m_run->inspected.contains(scan)) co_await inspect(what, output);
+            co_return bind_scan(*m_run, *scan, m_run->inspected.at(scan), hints);
         }
-        if (const auto* const range = std::get_if<range_node>(&what->input)) co_return bind_range(layout, range->rows, batch_size);
-        if (const auto* const stored = std::get_if<stored_node>(&what->input))
-            co_return reading(bind_stored(stored->blocks, -1), *stored->blocks);
+        const bool is_omitted = m_run->omitted.contains(what);
+        if (const auto* const range = std::get_if<range_node>(&what->input))
+            co_return bind_range(layout, is_omitted ? 0 : range->rows, batch_size);
+        if (const auto* const stored = std::get_if<stored_node>(&what->input)) {
+            for (const std::string& name : stored->blocks->mixed_columns()) note_mixed(*m_run, *what, name);
+            co_return reading(bind_stored(stored->blocks, is_omitted ? 0 : -1), *stored->blocks);
+        }
         if (const auto* const memory = std::get_if<memory_node>(&what->input)) {
             const set_ptr set = co_await on_workers(store_memory(memory, layout.sizes));
+            if (is_omitted) co_return reading(bind_stored(set, 0), *set);
             const std::int64_t rows = total_rows(set->blocks());
             const std::int64_t count = std::max(total_bytes(set->blocks()) / layout.sizes.block, pool_partitions(layout, rows, batch_size));
             co_return reading(bind_evenly(set, even_partitions(layout, rows, count)), *set);
@@ -370,42 +395,17 @@ private:
     std::optional<join_survey> m_survey;
 };
 
-/// The files that each partition reads, if it reads files.
-using partition_paths = std::map<std::size_t, std::vector<input_file>>;
-
-inline partition_paths paths_of(const bound_branches& branches) {
-    partition_paths all;
-    std::size_t partition = 0;
-    for (const bound_branch& each : branches) {
-        for (std::size_t i = 0; i < each.partitions; ++i, ++partition) {
-            if (!input_part::parse(each.parts.at(i)).reads_files()) continue;
-            std::vector<input_file>& files = all[partition];
-            const partition_input input = each.input_of(i);
-            if (!input.scan) continue;
-            for (const split& one : input.scan->splits)
-                files.push_back({one.file.path, one.file.size, one.file.modified, {}, {}, {}, one.file.deleted});
-        }
-    }
-    return all;
-}
-
-/// A resumable write also gets the `paths`, unless that is null.
-inline task<std::shared_ptr<stage>> prepare_last_stage(std::shared_ptr<execution> run, partition_paths* paths) {
-    environment& env = service_host::of(co_await get_context()).calls().env();
+/// Starts the pools, and runs the stages that the last one needs.
+inline task<bound_branches> bind_last_stage(execution* run, stage_preparer* preparer) {
     co_await run->pools.start();
-    stage_preparer preparer(run, env);
-    co_await preparer.survey();
-    const std::size_t last = run->what.stages.size() - 1;
-    bound_branches branches = co_await preparer.bind_stage(last);
-    if (run->parts) {
-        for (const bound_branch& each : branches) std::ranges::copy(each.parts, std::back_inserter(run->parts->current));
-        if (paths != nullptr) *paths = paths_of(branches);
-    }
-    co_return preparer.make_stage(last, std::move(branches));
+    co_await preparer->survey();
+    co_return co_await preparer->bind_stage(run->what.stages.size() - 1);
 }
 
 COVEY_INLINE task<std::shared_ptr<stage>> prepare_last_stage(std::shared_ptr<execution> run) {
-    return prepare_last_stage(std::move(run), nullptr);
+    stage_preparer preparer(run, service_host::of(co_await get_context()).calls().env());
+    bound_branches branches = co_await bind_last_stage(run.get(), &preparer);
+    co_return preparer.make_stage(run->what.stages.size() - 1, std::move(branches));
 }
 
 }  // namespace covey::data::detail

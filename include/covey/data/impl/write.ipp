@@ -6,8 +6,8 @@
 #include <covey/data/detail/missing_column.hpp>
 #include <covey/data/detail/untyped_column.hpp>
 #include <covey/data/impl/actions.ipp>
+#include <covey/data/impl/feed.ipp>
 #include <covey/data/impl/iterate.ipp>
-#include <covey/data/impl/own_output.ipp>
 #include <covey/data/impl/plan.ipp>
 #include <covey/sched/blocking.hpp>
 
@@ -47,51 +47,28 @@ struct staged_paths final : partition_consumer {
     std::size_t partition;
 };
 
-/// A write stores its layout as "workers block engine". The first two engines left out their number.
 inline std::string layout_text(const run_layout& layout) {
-    return std::to_string(layout.workers) + " " + std::to_string(layout.sizes.block) + " " + std::to_string(engine_version);
+    return std::to_string(layout.workers) + " " + std::to_string(layout.sizes.block);
 }
 
-/// Returns the engine, or 0 if the text does not name it.
-inline int parse_layout(const std::string& text, run_layout& layout) {
-    std::istringstream words(text);
-    if (!(words >> layout.workers >> layout.sizes.block) || layout.workers < 1 || layout.sizes.block < 1024) {
+/// Adopts the layout and the partitions of the run that began the write.
+inline void continue_write(execution& run, const output_transaction& to) {
+    std::istringstream words(to.layout());
+    if (!(words >> run.layout.workers >> run.layout.sizes.block) || run.layout.workers < 1 || run.layout.sizes.block < 1024)
         throw data_error("the records of the earlier run are damaged; write again without `resume`");
-    }
-    int engine = 0;
-    return words >> engine ? engine : 0;
+    run.parts.emplace();
+    for (const std::string& text : to.finished_parts()) run.parts->earlier.push_back(input_part::parse(text));
 }
 
-/// Returns true if a finished partition's rows may depend on what a user's function gave in an earlier stage or run.
-inline bool follows_user_code(const physical_plan& what) {
-    const auto is_stored = [](const branch& each) { return std::holds_alternative<stored_node>(each.input); };
-    return what.code.is_called && (what.stages.size() > 1 || std::ranges::any_of(what.stages[0].branches, is_stored));
-}
-
-/// Adopts the layout of an earlier run. If its partitions are recognized by their input, it sets `run.parts`. Those of the first engines
-/// have only numbers, and are kept only if this one would compute the same.
-inline void continue_write(execution& run, output_transaction& to, bool appends) {
-    constexpr int first_engine_with_names = 7;
-    std::vector<std::string> fingerprints;
-    for (const std::uint64_t each : run.fingerprints) fingerprints.push_back(std::to_string(each));
-    to.compare_inputs(fingerprints, appends ? resolved_files(run) : source_files());
-    if (to.is_committed()) return;
-    run_layout first_layout;
-    const int first_engine = parse_layout(to.layout(), first_layout);
-    if (first_engine < first_engine_with_names || !to.finished_parts()) {
-        if (to.inputs() == fingerprints[7] && !follows_user_code(run.what)) {
-            run.layout = first_layout;
-            return;
-        }
-        to.start_over();
-    } else if (first_engine < engine_version && to.finished_parts()->empty()) {
-        to.start_over();
-    }
-    const int engine = parse_layout(to.layout(), run.layout);
-    const std::vector<std::string> finished = to.finished_parts().value();
-    run.parts = input_parts{.irreplaceable = to.irreplaceable_parts(), .engine = engine};
-    run.parts->appended = dynamic_cast<informed_transaction&>(to).appended_files();
-    for (const std::string& text : finished) run.parts->earlier.push_back(input_part::parse(text));
+/// Returns true if rows of a stage may have their order from `sort` or `random_shuffle`. A materialized dataset does not tell.
+inline bool may_be_ordered(const physical_plan& what, std::size_t number) {
+    return std::ranges::any_of(what.stages[number].branches, [&what](const branch& each) {
+        const auto* const from = std::get_if<exchange>(&each.input);
+        if (from == nullptr) return std::holds_alternative<stored_node>(each.input);
+        const ordering::kind order = what.stages[from->stages[0]].output.order.what;
+        if (from->stages.size() != 1 || order == ordering::kind::hash) return false;
+        return order != ordering::kind::none || may_be_ordered(what, from->stages[0]);
+    });
 }
 
 inline partition_errors errors_of(const partition_result& result) {
@@ -128,7 +105,7 @@ inline partition_errors record_retry(execution& run, environment& env, partition
         env.log(log_level::warning, "the output lacks " + std::to_string(absent.size()) +
                                         " rows that have failed in an earlier run, because the steps before \"" +
                                         run.what.operators[only.id].name +
-                                        "\" have not given them again; run again, or write without `resume` to compute all rows");
+                                        "\" have not given them again; run again, or write with `overwrite` to compute all rows");
         std::ranges::copy(absent, std::back_inserter(errors.failed[only.id]));
     }
     if (only.is_committed) {
@@ -139,45 +116,22 @@ inline partition_errors record_retry(execution& run, environment& env, partition
     return errors;
 }
 
-inline task<void> write_partitions(std::shared_ptr<execution> run, output_transaction* to, const output_request* request) {
+/// `retries` are the partitions of the stage that compute only some of their rows.
+inline task<void> write_partitions(execution* run, stage* last, output_transaction* to, std::map<std::size_t, retried_rows> retries) {
     environment& env = service_host::of(co_await get_context()).calls().env();
-    const auto warn = [&] {
-        for (const std::string& each : to->take_warnings()) env.log(log_level::warning, each);
-    };
-    co_await list_inputs(run.get());
-    auto look_back = [&] {
-        check_own_output(*run, *request, env);
-        request->resume ? continue_write(*run, *to, request->append) : to->set_inputs(std::to_string(run->fingerprints.back()));
-    };
-    co_await blocking(look_back);
-    warn();
-    if (to->is_committed()) co_return;
-
-    partition_paths read_paths;
-    partition_paths* const wanted_paths = request->append ? &read_paths : nullptr;
-    const std::shared_ptr<stage> last = co_await prepare_last_stage(run, wanted_paths);
-    auto match = [&] {
-        partition_facts facts = facts_of(*run, *run->parts, read_paths);
-        if (request->append) describe_sources(*run, facts);
-        dynamic_cast<informed_transaction&>(*to).set_facts(std::move(facts));
-        const std::string table = " " + std::to_string(fnv1a(last->output().format.table_schema));
-        to->set_parts(std::to_string(run->fingerprints.back()), run->parts->current, table);
-    };
-    if (run->parts) co_await blocking(match);
-    warn();
-    if (to->is_committed()) {
-        co_await run->pools.stop();
-        co_return;
-    }
     const std::map<std::size_t, std::int64_t> finished = to->finished();
     run->record(to->skipped_earlier());
     run->columns_of_models->prefer(to->pool_columns());
     if (run->has_failed_rows()) to->note_failed_rows();
-    const std::vector<retried_rows> retries = to->retries();
+    std::size_t count = last->partitions();
+    for (retried_rows& each : to->retries()) retries[count++] = std::move(each);
     // NOLINTNEXTLINE(cppcoreguidelines-avoid-capturing-lambda-coroutines): it outlives its calls
     const auto write = [&](std::size_t index) -> task<void> {
-        const retried_rows* const only = index < last->partitions() ? nullptr : &retries[index - last->partitions()];
-        if (only == nullptr && finished.contains(index)) co_return run->update([](run_statistics& all) { ++all.resumed_partitions; });
+        const auto retry = retries.find(index);
+        const retried_rows* const only = retry == retries.end() ? nullptr : &retry->second;
+        if (index < last->partitions() && finished.contains(index))
+            co_return run->update([](run_statistics& all) { ++all.resumed_partitions; });
+        if (only != nullptr && only->hashes.empty()) co_return;
         staged_paths paths(to, only == nullptr ? index : only->partition);
         const std::size_t original = only == nullptr ? index : only->original;
         const partition_result result = co_await last->run_partition(original, &paths, only);
@@ -191,11 +145,60 @@ inline task<void> write_partitions(std::shared_ptr<execution> run, output_transa
         };
         co_await blocking(accept);
     };
-    co_await last->for_partitions(0, last->partitions() + retries.size(), write);
+    co_await last->for_partitions(0, count, write);
     if (finished.empty()) co_await last->find_columns();
     auto set_columns = [&] { to->set_columns(last->schema()); };
     co_await blocking(set_columns);
     co_await run->pools.stop();
+}
+
+/// Throws if every row has failed. Such a run leaves nothing to resume.
+inline void check_some_passed(execution& run, output_transaction& to) {
+    const std::optional<bad_record> failure = run.total_failure();
+    if (!failure) return;
+    to.discard_staged();
+    throw data_error("nothing is written, because every row was skipped, the last with: " + failure->text());
+}
+
+/// Stages the files of a folder or table, and returns what their commit adds to its ledger.
+inline task<ledger_change> write_folder(std::shared_ptr<execution> run, output_transaction* to, const output_request* request) {
+    environment& env = service_host::of(co_await get_context()).calls().env();
+    co_await list_inputs(run.get());
+    std::optional<feed_run> feed;
+    auto look_back = [&] {
+        check_own_output(*run, request->path);
+        to->set_inputs(std::to_string(run->fingerprint));
+        if (request->resume && !to->is_committed()) continue_write(*run, *to);
+        if (request->is_feed()) feed.emplace(*run, *request, to->read_ledger(), to->has_rows());
+    };
+    co_await blocking(look_back);
+    if (to->is_committed()) {
+        env.log(log_level::warning, comparable_path(request->path) + " is finished, so nothing runs; set `overwrite` to compute it again");
+        co_return ledger_change();
+    }
+    stage_preparer preparer(run, env);
+    if (feed) co_await feed->review(&preparer);
+    const bool has_work = !feed || feed->has_work();
+    bound_branches branches;
+    if (has_work) branches = co_await bind_last_stage(run.get(), &preparer);
+    const std::size_t number = run->what.stages.size() - 1;
+    auto match = [&] {
+        part_names names;
+        for (const bound_branch& each : branches) std::ranges::copy(each.parts, std::back_inserter(names));
+        to->set_parts(std::move(names), " " + std::to_string(fnv1a(request->how.table_schema)), may_be_ordered(run->what, number));
+    };
+    if (request->resume) co_await blocking(match);
+    if (has_work) {
+        std::map<std::size_t, retried_rows> retries;
+        if (feed) retries = feed->follow(branches);
+        const std::shared_ptr<stage> last = preparer.make_stage(number, std::move(branches));
+        co_await write_partitions(run.get(), last.get(), to, std::move(retries));
+    }
+    if (has_work || !feed->has_known_files()) check_some_passed(*run, *to);
+    if (feed) co_return feed->finish(to->failures());
+    ledger_change change = co_await record_load(run.get(), request);
+    if (!to->failures().empty()) change.added.loaded.make_unsure();
+    co_return change;
 }
 
 inline std::string output_name(const output_request& request) {
@@ -209,28 +212,18 @@ inline std::string output_name(const output_request& request) {
 /// Tells the transaction how to recognize this write.
 inline void identify(const execution& run, output_request& request) {
     const user_code& code = run.what.code;
-    request.earlier_fingerprints.clear();
-    for (const std::string& text : run.what.explanations) request.earlier_fingerprints.push_back(std::to_string(fnv1a(text)));
-    request.fingerprint = request.earlier_fingerprints.back();
-    request.shape = std::to_string(fnv1a(run.what.shape));
+    request.fingerprint = std::to_string(fnv1a(run.what.shape));
     request.layout = layout_text(run.layout);
-    request.has_hidden_arguments = code.has_hidden_arguments;
+    request.engine = engine_version;
+    request.feed_plan = hash_combine(fnv1a(run.what.shape), code.arguments);
+    for (const scan_plan* const scan : scans_of(run.what)) {
+        source from = scan->from;
+        from.column_types.clear();  // the output checks the types
+        request.feed_plan = hash_combine(request.feed_plan, hash_options(from));
+    }
     if (code.names == 0) return;
     request.code = {std::to_string(hash_combine(fnv1a(build_id()), code.sources)), std::to_string(code.names),
                     std::to_string(code.arguments)};
-}
-
-inline void commit_unless_all_failed(execution& run, output_transaction& to, const std::string& path, environment& env) {
-    if (to.is_committed()) return;
-    if (const std::optional<bad_record> failure = run.total_failure()) {
-        const std::string cause = "every row was skipped, the last with: " + failure->text();
-        if (to.replaces_output()) {
-            to.start_over();
-            throw data_error("the output is not replaced, because " + cause);
-        }
-        env.log(log_level::warning, "in the write to " + path.substr(path.rfind('@') + 1) + ", " + cause);
-    }
-    to.commit();
 }
 
 /// For output that needs a type where a class has returned only nulls so far. Runs the plan without writing, and returns true as soon as
@@ -248,23 +241,13 @@ inline task<bool> find_types(physical_plan what, run_options options, run_histor
     co_return false;
 }
 
-inline void warn_of_commas_in_tsv(const output_request& request, environment& env) {
-    const std::string& path = request.path;
-    std::string name = arrow::internal::AsciiToLower(path.substr(0, path.find("://") == path.npos ? path.npos : path.find('?')));
-    if (is_compressed({name})) name.resize(name.rfind('.'));
-    if (request.how.csv.delimiter != ',' || !name.ends_with(".tsv")) return;
-    env.log(log_level::warning, name.substr(name.rfind('/') + 1) + " is written with commas; set csv.delimiter to '\\t' for tabs");
-}
-
 /// Returns false if it must start again.
 inline task<bool> try_write(plan what, output_request request, run_options options, run_history* history) {
     const task_context& here = co_await get_context();
     environment& env = service_host::of(here).calls().env();
     const sink output{.what = sink::kind::file, .format = request.how};
-    const bool adds_files = request.append && request.resume && !request.replaces;
-    auto run = std::make_shared<execution>(here, optimize(what, output, output_name(request), adds_files), options, *history);
+    auto run = std::make_shared<execution>(here, optimize(what, output, output_name(request), &request), options, *history);
     identify(*run, request);
-    if (adds_files) request.respellings = respelled_fingerprints(what, output, output_name(request));
     auto begin = [&request] { return begin_output(request); };
     const std::unique_ptr<output_transaction> to = co_await blocking(begin);
     std::exception_ptr untyped;
@@ -272,17 +255,18 @@ inline task<bool> try_write(plan what, output_request request, run_options optio
         if (to->is_single_file()) run = plan_stream(here, what, options, *history);
         run->appended_columns = request.appended_columns;
         run->needs_columns = request.appended_columns.empty();
-        task<void> writing = to->is_single_file() ? write_one_file(run, options.memory_mib, to.get(), &request.how)
-                                                  : coordinate(run, write_partitions(run, to.get(), &request));
-        co_await std::move(writing);
+        ledger_change change;
+        if (to->is_single_file()) {
+            co_await write_one_file(run, options.memory_mib, to.get(), &request.how);
+        } else {
+            change = co_await coordinate(run, write_folder(run, to.get(), &request));
+        }
         auto commit = [&] {
             if (to->is_single_file()) {
-                check_own_output(*run, request, env);
-                warn_of_commas_in_tsv(request, env);
-            } else {
-                dynamic_cast<informed_transaction&>(*to).set_sources(loaded_by(*run, request.path));
+                check_own_output(*run, request.path);
+                check_some_passed(*run, *to);
             }
-            commit_unless_all_failed(*run, *to, request.path, env);
+            to->commit(change);
         };
         co_await blocking(commit);
         co_return true;
@@ -307,7 +291,7 @@ inline task<void> write_output(plan what, output_request request, run_options op
     co_await blocking(adopt);
     const std::vector<std::string>& keys = request.how.partition_by;
     const std::vector<sort_key> order(keys.begin(), keys.end());
-    if (!keys.empty()) what = make_plan(request.resume ? step::operation(cluster_step{order}) : step::operation(sort_step{order}), {what});
+    if (!keys.empty()) what = make_plan(step::operation(cluster_step{order}), {what});
     try {
         bool is_written = false;
         for (run_history history; !is_written;) is_written = co_await try_write(what, request, options, &history);
@@ -323,6 +307,8 @@ COVEY_INLINE task<void> write_rows(plan what, file_format format, std::string_vi
     output_request request{std::string(path), {format, std::string(options.compression), options.csv}, options.overwrite, options.resume};
     request.append = options.append;
     request.new_files_only = options.new_files_only;
+    request.feed = std::string(options.feed);
+    request.if_changed = options.if_changed;
     request.keeps_partitioning = options.keep_partitioning;
     if (options.add_columns) request.how.change = column_change::add;
     if (replaces != nullptr) {

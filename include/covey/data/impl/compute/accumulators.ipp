@@ -11,6 +11,7 @@
 #include <arrow/compute/registry.h>
 
 #include <array>
+#include <bit>
 #include <cmath>
 #include <functional>
 #include <limits>
@@ -69,6 +70,26 @@ private:
     std::unique_ptr<arrow::compute::KernelState> m_state;
 };
 
+/// Counts the rows, or the values that are not null.
+class counter final : public accumulator {
+public:
+    void resize(std::int64_t groups) override { m_counts.resize(static_cast<std::size_t>(groups)); }
+    void consume(const array_ptr& values, const arrow::Datum& group_ids) override {
+        const auto* const groups = group_ids.array()->GetValues<std::uint32_t>(1);
+        const bool has_nulls = values != nullptr && values->null_count() != 0;
+        std::int64_t* const counts = m_counts.data();
+        for (std::int64_t row = 0, length = group_ids.length(); row < length; ++row)
+            counts[groups[row]] += has_nulls && values->IsNull(row) ? 0 : 1;
+    }
+    array_ptr finalize() override {
+        const std::int64_t groups = std::ssize(m_counts);
+        return std::make_shared<arrow::Int64Array>(groups, arrow::Buffer::FromVector(std::move(m_counts)));
+    }
+
+private:
+    std::vector<std::int64_t> m_counts;
+};
+
 /// Keeps a `State` for each group. A group without values gives null.
 template <class State>
 class state_accumulator : public accumulator {
@@ -92,6 +113,41 @@ protected:
             if (row + lookahead < length) __builtin_prefetch(states + groups[row + lookahead]);
             add(states[groups[row]], row, std::exchange(has_value[groups[row]], 1) == 0);
         }
+    }
+
+    /// Calls `add(state, sum)` with the sums of the groups, if those are few and no value is null or has more than 40 bits.
+    /// Rows in succession go to different sums, so that they do not wait for each other.
+    template <class Add>
+    bool add_small_values(const arrow::Array& values, const arrow::Datum& group_ids, Add add) {
+        constexpr std::size_t groups_max = 64;
+        constexpr std::size_t lanes = 4;
+        constexpr std::uint64_t half = std::uint64_t{1} << 40;
+        constexpr int count_shift = 52;  // a sum also counts its rows, in the bits above those that 1,024 values can fill
+        constexpr std::int64_t step = 1024;
+        if (m_states.size() > groups_max || values.null_count() != 0 || values.type_id() != arrow::Type::DECIMAL128) return false;
+        const auto* const groups = group_ids.array()->GetValues<std::uint32_t>(1);
+        const auto* const words = values.data()->GetValues<std::uint64_t>(1, 2 * values.offset());
+        std::array<int128, groups_max> totals{};
+        std::array<bool, groups_max> is_used{};
+        for (std::int64_t first = 0; first < values.length(); first += step) {
+            std::array<std::uint64_t, groups_max * lanes> sums{};
+            std::uint64_t excess = 0;
+            for (std::int64_t row = first, end = std::min(first + step, values.length()); row < end; ++row) {
+                const std::uint64_t shifted = words[2 * row] + half;
+                excess |= shifted / (2 * half) | (words[2 * row + 1] + (words[2 * row] >> 63));
+                sums[groups[row] * lanes + static_cast<std::size_t>(row) % lanes] += shifted + (std::uint64_t{1} << count_shift);
+            }
+            if (excess != 0) return false;
+            for (std::size_t i = 0; i < m_states.size() * lanes; ++i) {
+                totals[i / lanes] += int128{sums[i] % (std::uint64_t{1} << count_shift)} - int128{sums[i] >> count_shift} * half;
+                is_used[i / lanes] = is_used[i / lanes] || sums[i] != 0;
+            }
+        }
+        for (std::size_t group = 0; group < m_states.size(); ++group) {
+            if (is_used[group]) m_has_value[group] = 1;
+            add(m_states[group], totals[group]);
+        }
+        return true;
     }
 
     /// Makes the result null for the groups whose state meets the condition.
@@ -134,10 +190,12 @@ public:
 
     void consume(const array_ptr& values, const arrow::Datum& group_ids) override {
         const array_ptr numbers = is_exact_number(*values->type()) ? values : convert(values, arrow::uint8(), lost_digits::refuse);
+        const auto add = [this](int128& sum, int128 value) {
+            if (__builtin_add_overflow(sum, value, &sum)) fail(*m_state_type);
+        };
+        if (std::endian::native == std::endian::little && add_small_values(*numbers, group_ids, add)) return;
         const exact_values given(*numbers);
-        for_each_value(*numbers, group_ids, [this, given](int128& sum, std::int64_t row, bool) {
-            if (__builtin_add_overflow(sum, given[row], &sum)) fail(*m_state_type);
-        });
+        for_each_value(*numbers, group_ids, [&add, given](int128& sum, std::int64_t row, bool) { add(sum, given[row]); });
     }
 
     array_ptr finalize() override {

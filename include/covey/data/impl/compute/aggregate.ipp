@@ -195,10 +195,13 @@ private:
         const auto add = [&](const char* function, const type_ptr& type) {
             m_accumulators.push_back(std::make_unique<arrow_accumulator>(function, type, result.name()));
         };
+        const auto add_count = [&](const type_ptr& type) {
+            merges ? add("hash_sum", type) : m_accumulators.push_back(std::make_unique<counter>());
+        };
         const type_ptr type = next_input();
         switch (result.function()) {
-            case kind::count_rows: return add(merges ? "hash_sum" : "hash_count_all", type);
-            case kind::count: return add(merges ? "hash_sum" : "hash_count", type);
+            case kind::count_rows:
+            case kind::count: return add_count(type);
             case kind::count_distinct: return add(merges ? "hash_sum" : "hash_count_distinct", type);
             case kind::stddev:
             case kind::variance: return m_accumulators.push_back(std::make_unique<spread>(*type, result, m_how.part));
@@ -207,9 +210,7 @@ private:
             case kind::min:
             case kind::max: return m_accumulators.push_back(make_extreme(type, result));
             case kind::sum: return m_accumulators.push_back(make_sum(type, result, m_how.part));
-            case kind::mean:
-                m_accumulators.push_back(make_sum(type, result, m_how.part));
-                return add(merges ? "hash_sum" : "hash_count", next_input());
+            case kind::mean: m_accumulators.push_back(make_sum(type, result, m_how.part)); return add_count(next_input());
         }
     }
 

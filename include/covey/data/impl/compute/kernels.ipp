@@ -5,6 +5,7 @@
 #include <arrow/util/string.h>
 
 #include <algorithm>
+#include <bit>
 #include <chrono>
 #include <cmath>
 #include <ctime>
@@ -13,6 +14,29 @@
 namespace covey::data::detail {
 
 // ---- numbers
+
+/// Returns `combine` of two decimal columns without nulls, or null unless all operands and results fit in 64 bits and below `limit`.
+template <class Combine>
+array_ptr combine_narrow(const arrow::ArrayVector& operands, const type_ptr& type, int128 limit, Combine combine) {
+    const auto is_plain = [](const array_ptr& each) { return each->type_id() == arrow::Type::DECIMAL128 && each->null_count() == 0; };
+    if (std::endian::native != std::endian::little || !std::ranges::all_of(operands, is_plain)) return nullptr;
+    const std::int64_t length = operands[0]->length();
+    const std::shared_ptr<arrow::Buffer> values = value_of(arrow::AllocateBuffer(length * std::int64_t{sizeof(int128)}));
+    const auto* const left = operands[0]->data()->GetValues<std::int64_t>(1, 2 * operands[0]->offset());
+    const auto* const right = operands[1]->data()->GetValues<std::int64_t>(1, 2 * operands[1]->offset());
+    auto* const to = values->mutable_data_as<std::int64_t>();
+    std::int64_t excess = 0;
+    std::int64_t magnitudes = 0;
+    for (std::int64_t i = 0; i < 2 * length; i += 2) {
+        std::int64_t result = 0;
+        if (combine(left[i], right[i], result)) return nullptr;
+        excess |= (left[i + 1] ^ left[i] >> 63) | (right[i + 1] ^ right[i] >> 63);
+        magnitudes |= result ^ result >> 63;
+        to[i] = result;
+        to[i + 1] = result >> 63;
+    }
+    return excess != 0 || int128{magnitudes} + 1 >= limit ? nullptr : std::make_shared<arrow::Decimal128Array>(type, length, values);
+}
 
 COVEY_INLINE array_ptr decimal_arithmetic(char symbol, const arrow::ArrayVector& operands, const type_ptr& type) {
     const exact_values left(*operands[0]);
@@ -38,8 +62,16 @@ COVEY_INLINE array_ptr decimal_arithmetic(char symbol, const arrow::ArrayVector&
     };
     const auto is_narrow = [](int128 value) { return value == static_cast<std::int64_t>(value); };
     if (symbol == '%' || !is_narrow(left_factor) || !is_narrow(right_factor)) return compute_rows<int128>(type, operands, checked);
+    const int128 signed_factor = symbol == '-' ? -right_factor : right_factor;
+    const auto multiply = [](std::int64_t a, std::int64_t b, std::int64_t& result) { return __builtin_mul_overflow(a, b, &result); };
+    const auto add = [x = static_cast<std::int64_t>(left_factor), y = static_cast<std::int64_t>(signed_factor)](
+                         std::int64_t a, std::int64_t b, std::int64_t& result) {
+        return __builtin_mul_overflow(a, x, &a) || __builtin_mul_overflow(b, y, &b) || __builtin_add_overflow(a, b, &result);
+    };
+    if (array_ptr narrow = symbol == '*' ? combine_narrow(operands, type, limit, multiply) : combine_narrow(operands, type, limit, add))
+        return narrow;
     const auto product = [](int128 a, int128 b) { return int128{static_cast<std::int64_t>(a)} * static_cast<std::int64_t>(b); };
-    return compute_rows<int128>(type, operands, [=, signed_factor = symbol == '-' ? -right_factor : right_factor](std::int64_t row) {
+    return compute_rows<int128>(type, operands, [=](std::int64_t row) {
         // Values of 64 bits cannot overflow 128.
         const int128 a = left[row];
         const int128 b = right[row];

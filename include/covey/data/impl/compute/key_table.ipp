@@ -9,6 +9,7 @@
 
 #include <array>
 #include <cstring>
+#include <optional>
 #include <span>
 #include <utility>
 
@@ -124,6 +125,11 @@ private:
         std::uint32_t entry = 0;  // 0 if the slot is free
     };
 
+    struct cached_key {
+        std::uint64_t word = 0;
+        std::uint32_t number = 0;
+    };
+
     static std::uint32_t hash_of(encoded_keys::words key) noexcept {
         constexpr std::uint64_t odd = 0x9E37'79B9'7F4A'7C15;
         std::uint64_t hash = 0;
@@ -141,11 +147,52 @@ private:
         return at;
     }
 
+    /// Returns each row's keys as one word, if they are short texts without nulls. A text is a one bit and then its bytes.
+    static std::optional<std::vector<std::uint64_t>> short_keys(const arrow::ArrayVector& columns) {
+        const auto is_plain_text = [](const array_ptr& each) { return arrow::is_binary_like(each->type_id()) && each->null_count() == 0; };
+        if (columns.size() > 4 || !std::ranges::all_of(columns, is_plain_text)) return std::nullopt;
+        const std::size_t bits = 63 / columns.size();
+        std::vector<std::uint64_t> words(static_cast<std::size_t>(columns[0]->length()));
+        for (const array_ptr& column : columns) {
+            const std::int32_t* const starts = static_cast<const arrow::BinaryArray&>(*column).raw_value_offsets();
+            const std::uint8_t* const bytes = static_cast<const arrow::BinaryArray&>(*column).raw_data();
+            for (std::size_t row = 0; row < words.size(); ++row) {
+                const std::int32_t length = starts[row + 1] - starts[row];
+                if (static_cast<std::size_t>(length) * 8 >= bits) return std::nullopt;
+                std::uint64_t word = length == 0 ? 1 : 256U + bytes[starts[row]];
+                for (std::int32_t i = 1; i < length; ++i) word = word << 8 | bytes[starts[row] + i];
+                words[row] = words[row] << bits | word;
+            }
+        }
+        return words;
+    }
+
     std::vector<std::uint32_t> number(arrow::ArrayVector columns, bool inserts) {
-        constexpr std::size_t step = 256;
+        constexpr std::uint32_t cached_keys_max = 64;
         for (array_ptr& each : columns) each = canonical_key(each);
         if (columns.size() == 1 && word_table::suits(*columns[0]->type()))
             return inserts ? m_words.insert(*columns[0]) : m_words.find(*columns[0]);
+        const auto words = inserts && m_size != 0 && m_size <= cached_keys_max ? short_keys(columns) : std::nullopt;
+        if (!words) return look_up(columns, inserts);
+        m_cache.resize(1024);
+        std::vector<std::uint32_t> numbers(words->size());
+        for (std::size_t row = 0, misses = 0; row < numbers.size(); ++row) {
+            cached_key& cached = m_cache[(*words)[row] * 0x9E37'79B9'7F4A'7C15 >> 54];
+            if (cached.word != (*words)[row]) {
+                const bool is_last = ++misses > cached_keys_max;
+                arrow::ArrayVector rest = columns;
+                for (array_ptr& each : rest) each = each->Slice(static_cast<std::int64_t>(row), is_last ? each->length() : 1);
+                std::ranges::copy(look_up(rest, true), &numbers[row]);
+                if (is_last) break;
+                cached = {(*words)[row], numbers[row]};
+            }
+            numbers[row] = cached.number;
+        }
+        return numbers;
+    }
+
+    std::vector<std::uint32_t> look_up(const arrow::ArrayVector& columns, bool inserts) {
+        constexpr std::size_t step = 256;
         std::vector<std::uint32_t> numbers(static_cast<std::size_t>(columns.at(0)->length()));
         std::array<std::uint32_t, step> hashes{};
         std::array<std::size_t, step> starts{};
@@ -199,7 +246,8 @@ private:
     pooled_vector<std::uint64_t> m_entries = pooled_vector<std::uint64_t>(1);  // each is its length and number, and then its key
     std::uint32_t m_size = 0;
     encoded_keys m_keys;
-    word_table m_words;  // has all keys if it suits them
+    std::vector<cached_key> m_cache;  // of a few short keys, by their words
+    word_table m_words;               // has all keys if it suits them
 };
 
 }  // namespace covey::data::detail

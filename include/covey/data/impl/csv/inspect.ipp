@@ -9,6 +9,7 @@
 #include <covey/wire/codec.hpp>
 
 #include <arrow/type.h>
+#include <arrow/util/string.h>
 
 #include <algorithm>
 #include <map>
@@ -31,6 +32,7 @@ inline void check_options(const csv_read_options& options) {
         (options.decimal_point != 0 && options.thousands_separator == options.decimal_point)) {
         throw data_error("csv.thousands_separator must be a dot, comma, apostrophe or space, and differ from csv.decimal_point");
     }
+    if (options.keep_spaces && options.trim_spaces) throw data_error("csv.keep_spaces and csv.trim_spaces contradict each other; set one");
     if (options.sample_bytes < 1) throw data_error("csv.sample_bytes must be positive");
     if (options.record_bytes_max < 1 || options.record_bytes_max > 1 << 30)
         throw data_error("csv.record_bytes_max must be from 1 to 1 GiB");
@@ -40,20 +42,23 @@ struct file_sample {
     std::vector<column_sample> columns{};
     std::int64_t text_bytes = 0;
     std::int64_t rows = 0;
+    std::int64_t first_empty_line = 0;
     bool complete = false;  ///< it is the whole file
 };
 
-/// Bad records are left out of the sample. Reading reports them.
-inline file_sample take_sample(const sniffed_file& file, const csv_read_options& options) {
-    file_sample sample{.columns = std::vector<column_sample>(file.format.columns.size())};
-    block_reader blocks(file.rows, file.format, options, options.sample_bytes);
+/// Looks at about `bytes` of the `wanted` columns. Bad records are left out, and reading reports them.
+inline file_sample take_sample(const split& part, const dialect& format, const csv_read_options& options, std::int64_t bytes,
+                               const std::vector<bool>& wanted) {
+    file_sample sample{.columns = std::vector<column_sample>(format.columns.size())};
+    block_reader blocks(part, format, options, bytes);
     while (const std::optional<block> next = blocks.next()) {
-        if (sample.text_bytes >= options.sample_bytes) return sample;
-        parsed_rows rows(*next, file.format, options);
-        sample.text_bytes += static_cast<std::int64_t>(next->text.size());
+        if (sample.text_bytes >= bytes) return sample;
+        parsed_rows rows(*next, format, options);
+        sample.text_bytes += static_cast<std::int64_t>(std::max<std::size_t>(next->text.size(), 1));
         sample.rows += rows.size();
+        if (sample.first_empty_line == 0) sample.first_empty_line = rows.first_empty_line();
         for (std::size_t i = 0; i < sample.columns.size(); ++i) {
-            rows.for_each(i, [&](const cell& field) { sample.columns[i].add(field, options.thousands_separator); });
+            if (wanted[i]) rows.for_each(i, [&](const cell& field) { sample.columns[i].add(field, format, options.thousands_separator); });
         }
     }
     sample.complete = true;
@@ -94,7 +99,7 @@ inline void choose_decimal_points(dialect& format, const file_sample& sample, co
     std::set<char> in_use;
     for (const column_sample& each : sample.columns) {
         const char point = each.decimal_point();
-        if (point != 0 && each.type(point)->id() == arrow::Type::DOUBLE) in_use.insert(point);
+        if (point != 0 && is_number(*each.kinds({.decimal_point = point}).field({})->type())) in_use.insert(point);
     }
     const char common = in_use.size() == 1 ? *in_use.begin() : '\0';
     for (std::size_t i = 0; i < format.columns.size(); ++i) {
@@ -103,76 +108,53 @@ inline void choose_decimal_points(dialect& format, const file_sample& sample, co
     }
 }
 
-inline schema_ptr infer_schema(const sniffed_file& file, const file_sample& sample, const schema_ptr& declared) {
-    // A program that quotes names and some columns, but not others, marks text that way.
-    const bool quotes_mark_text = file.quoted_header && std::any_of(sample.columns.begin(), sample.columns.end(),
-                                                                    [](const column_sample& each) { return each.has_unquoted_text(); });
+/// A program that quotes names and some columns, but not others, marks text that way.
+inline void find_marked_text(sniffed_file& file, const file_sample& sample) {
+    if (!file.quoted_header || std::ranges::none_of(sample.columns, &column_sample::has_unquoted_text)) return;
+    for (std::size_t i = 0; i < sample.columns.size(); ++i) {
+        column_format& column = file.format.columns[i];
+        column.quotes_mark_text = !sample.columns[i].has_unquoted_text() && column.decimal_point != file.format.delimiter;
+    }
+}
+
+/// Its fields store their value_kinds.
+inline schema_ptr infer_schema(const dialect& format, const file_sample& sample, const arrow::Schema& declared) {
     arrow::FieldVector fields;
     for (std::size_t i = 0; i < sample.columns.size(); ++i) {
-        const column_format& column = file.format.columns[i];
-        const column_sample& values = sample.columns[i];
-        if (column.name.empty()) continue;
-        type_ptr type = values.type(column.decimal_point);
-        const bool is_marked =
-            quotes_mark_text && values.has_text() && !values.has_unquoted_text() && column.decimal_point != file.format.delimiter;
-        if (is_marked || (type->id() == arrow::Type::NA && !sample.complete)) type = arrow::utf8();
-        fields.push_back(arrow::field(column.name, std::move(type)));
+        const column_format& column = format.columns[i];
+        if (!column.name.empty()) fields.push_back(sample.columns[i].kinds(column).field(column.name));
     }
-    if (declared != nullptr) {
-        const arrow::Schema inferred(fields);
-        for (const auto& field : declared->fields()) {
-            const int index = find_column(inferred, field->name());
-            if (index >= 0) fields[static_cast<std::size_t>(index)] = inferred.field(index)->WithType(field->type());
-        }
+    const arrow::Schema inferred(fields);
+    for (const auto& field : declared.fields()) {
+        const int index = find_column(inferred, field->name());
+        if (index >= 0) fields[static_cast<std::size_t>(index)] = inferred.field(index)->WithType(field->type());
     }
     return arrow::schema(std::move(fields));
 }
 
-/// Returns what the column's values are likely to lose, or an empty string.
-inline std::string doubt_of_text(const sniffed_file& file, const column_sample& values, const csv_read_options& options,
-                                 const std::string& name) {
-    const std::string column = "column " + excerpt(name);
-    // Most programs mean spaces as part of the text, unless the header has them too or they are outside quotes.
-    if (!options.keep_spaces && !file.padded_header && !file.format.padded && !values.padded_value().empty())
-        return "the spaces around values of " + column + " are removed, as in " + values.padded_value() +
-               "; set csv.keep_spaces to keep them";
-    // A program that quotes does so for all text, or only where it must.
-    if (file.format.delimiter == '\t' && !file.quoted_header && values.has_unquoted_text() && !values.needless_quotes().empty()) {
-        return "the quotes of " + values.needless_quotes() + " in " + column +
-               " are removed; clear csv.quoting if they are part of the text";
-    }
-    if (!values.has_escaped_null()) return {};
-    return column +
-           " has \\N, which stays text, as do other escapes with a backslash; export the file with quotes and empty fields for nulls";
-}
-
-inline std::vector<column_doubt> find_doubts(const sniffed_file& file, const file_sample& sample, const source& from,
-                                             const arrow::Schema& columns) {
-    const schema_ptr declared = declared_types(from);
+inline option_notes find_notes(const sniffed_file& file, const file_sample& sample, const csv_read_options& options,
+                               const arrow::Schema& columns) {
     const std::string& path = file.rows.file.path;
-    std::vector<column_doubt> all;
+    option_notes notes;
     if (file.other_header != 0) {
-        all.push_back({"",
-                       {path, line_position(file.other_header),
-                        "this line and the others above " + line_position(file.format.header_line) +
-                            " are left out as notes; set csv.skip_lines to the number of lines above the header"}});
+        notes["skip_lines"] = {path, line_position(file.other_header),
+                               "this line and the others above " + line_position(file.format.header_line) +
+                                   " are left out as notes; set csv.skip_lines to the number of lines above the header"};
     }
-    if (file.format.delimiter == '\t' && !file.quoted_header && std::ranges::any_of(sample.columns, &column_sample::quotes_rows)) {
-        all.push_back(
-            {"",
-             {path, "", "text between two quotes has lines with tabs, which are read as one value; clear csv.quoting if they are rows"}});
+    if (sample.first_empty_line != 0 && options.empty_rows == csv_empty_rows::automatic && !file.quoted_header) {
+        notes["empty_rows"] = {
+            path, line_position(sample.first_empty_line),
+            "this empty row is a row of nulls; set csv.empty_rows to skip to leave such rows out, or to keep to accept them"};
     }
-    for (std::size_t i = 0; i < sample.columns.size(); ++i) {
-        const std::string& name = file.format.columns[i].name;
-        const column_sample& values = sample.columns[i];
-        const auto field = columns.GetFieldByName(name);
-        if (field == nullptr) continue;
-        std::string cause = arrow::is_string(field->type()->id()) ? doubt_of_text(file, values, from.csv, name) : "";
-        if (!cause.empty()) all.push_back({name, {path, "", std::move(cause)}});
-        if (field->type()->id() == arrow::Type::DOUBLE && !values.long_number().empty() && find_column(*declared, name) < 0)
-            all.push_back(doubt_of_digits(file.rows.file, name, values.long_number()));
+    for (std::size_t i = 0; i < sample.columns.size() && !options.keep_spaces; ++i) {
+        const auto field = columns.GetFieldByName(file.format.columns[i].name);
+        const std::string& example = sample.columns[i].padded_value();
+        if (field == nullptr || example.empty() || !arrow::is_string(field->type()->id())) continue;
+        notes.emplace("trim_spaces", bad_record{path, "",
+                                                "text keeps its spaces, as " + example + " in column " + excerpt(field->name()) +
+                                                    " does; set csv.trim_spaces to remove them, or csv.keep_spaces to accept them"});
     }
-    return all;
+    return notes;
 }
 
 /// Cuts the rows at record borders. Only lexing from the start can tell which line ends are inside quotes, so this reads the whole file.
@@ -213,21 +195,40 @@ COVEY_INLINE file_layout inspect_csv(const source& from, const input_file& file,
     csv::check_options(from.csv);
     std::optional<csv::sniffed_file> found = csv::sniff(file, from.csv);
     if (!found) return {};
-    const csv::file_sample sample = csv::take_sample(*found, from.csv);
+    const csv::file_sample sample = csv::take_sample(found->rows, found->format, from.csv, from.csv.sample_bytes,
+                                                     std::vector<bool>(found->format.columns.size(), true));
     csv::name_columns(found->format, sample, from, file.path);
     csv::choose_decimal_points(found->format, sample, from.csv);
+    csv::find_marked_text(*found, sample);
 
-    file_layout layout{.schema = csv::infer_schema(*found, sample, declared_types(from))};
-    layout.doubts = csv::find_doubts(*found, sample, from, *layout.schema);
-    if (found->format.seekable && found->rows.begin == found->rows.end) return layout;
+    file_layout layout{.schema = csv::infer_schema(found->format, sample, *declared_types(from))};
+    layout.notes = csv::find_notes(*found, sample, from.csv, *layout.schema);
+    if (sample.text_bytes == 0) return layout;
     layout.splits = csv::cut_rows(*found, from.csv, split_bytes);
     byte_buffer details;
     wire::encode(details, found->format);
     for (split& each : layout.splits) {
         each.bytes = csv::estimate_bytes(each, found->format, sample);
+        each.is_sampled = sample.complete;
         each.details = as_text(bytes_view(details.data(), details.size()));
     }
     return layout;
+}
+
+COVEY_INLINE std::string infer_csv_split(const source& from, const split& part, const std::vector<std::string>& names) {
+    const auto format = wire::decode<csv::dialect>(as_bytes_view(part.details));
+    const schema_ptr declared = declared_types(from);
+    std::vector<bool> wanted;
+    for (const csv::column_format& column : format.columns) {
+        const auto is_it = [&column](const std::string& name) { return arrow::internal::AsciiEqualsCaseInsensitive(name, column.name); };
+        wanted.push_back((names.empty() || std::ranges::any_of(names, is_it)) && find_column(*declared, column.name) < 0);
+    }
+    if (std::ranges::count(wanted, true) == 0) return {};
+    try {
+        return save_schema(csv::infer_schema(format, csv::take_sample(part, format, from.csv, INT64_MAX, wanted), *declared));
+    } catch (const data_error&) {
+        return {};  // the reader meets the same, or a value that does not fit
+    }
 }
 
 }  // namespace covey::data::detail

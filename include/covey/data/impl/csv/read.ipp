@@ -47,7 +47,8 @@ inline std::vector<conversion> plan_conversions(const source& from, const dialec
                         .nullable = !in_row_type.contains(index) || in_row_type.at(index)->nullable(),
                         .decimal_point = format.columns[index].decimal_point,
                         .thousands_separator = from.csv.thousands_separator,
-                        .keep_spaces = from.csv.keep_spaces});
+                        .keep_spaces = !format.trims,
+                        .has_escaped_nulls = format.delimiter == '\t' && (!format.quoting || format.doubts_quotes)});
     }
     return plan;
 }

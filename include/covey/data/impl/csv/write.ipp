@@ -120,7 +120,8 @@ private:
 namespace covey::data::detail {
 
 COVEY_INLINE std::unique_ptr<batch_writer> open_csv_writer(const csv_write_options& options, stream_ptr to, const schema_ptr& schema) {
-    return std::make_unique<csv::stream_writer>(options, std::move(to), *schema);
+    const csv_write_options chosen{options.delimiter == 0 ? ',' : options.delimiter, options.spreadsheet_safe};
+    return std::make_unique<csv::stream_writer>(chosen, std::move(to), *schema);
 }
 
 }  // namespace covey::data::detail

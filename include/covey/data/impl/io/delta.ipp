@@ -38,7 +38,7 @@ public:
     const nlohmann::json& protocol() const { return m_protocol; }
     const nlohmann::json& metadata() const { return m_metadata; }
     const std::map<std::string, live_file>& live_files() const { return m_files; }
-    const receipt_times& receipts() const { return m_receipts; }
+    std::vector<std::string> receipts() const { return {m_receipts.begin(), m_receipts.end()}; }
 
     /// Applies a part of a checkpoint, and the sidecar files that it names.
     void apply_checkpoint(const input_file& file) {
@@ -62,9 +62,8 @@ public:
 
     void apply_parquet(const input_file& file) {
         // Removals in a checkpoint are tombstones, and statistics are large, so neither is read.
-        static constexpr std::array<std::string_view, 17> wanted{"add.path.",
+        static constexpr std::array<std::string_view, 16> wanted{"add.path.",
                                                                  "txn.appId.",
-                                                                 "txn.version.",
                                                                  "sidecar.path.",
                                                                  "add.size.",
                                                                  "add.modificationTime.",
@@ -198,9 +197,7 @@ private:
             if (const auto& protocol = json_member(action, "protocol"); !protocol.is_null()) m_protocol = protocol;
             if (const auto& metadata = json_member(action, "metaData"); !metadata.is_null()) m_metadata = metadata;
             if (const auto& id = json_member(json_member(action, "txn"), "appId"); id.is_string()) {
-                const auto& time = json_member(json_member(action, "txn"), "version");
-                if (id.get_ref<const std::string&>().starts_with(receipt_start))
-                    m_receipts[id.get<std::string>()] = time.is_number_integer() ? time.get<std::int64_t>() : 0;
+                if (id.get_ref<const std::string&>().starts_with(receipt_start)) m_receipts.insert(id.get<std::string>());
             }
             if (const auto& remove = json_member(action, "remove"); !remove.is_null()) {
                 // A commit that changes a file's deletion vector adds and removes the same path, in any order.
@@ -258,7 +255,7 @@ private:
     nlohmann::json m_metadata;
     std::map<std::string, live_file> m_files;
     std::vector<std::string> m_sidecars;
-    receipt_times m_receipts;
+    std::set<std::string> m_receipts;
 };
 
 /// The files of a log, by version.
@@ -302,15 +299,15 @@ inline std::string commit_name(std::int64_t version) {
     return std::string(20 - number.size(), '0') + number + ".json";
 }
 
-inline delta_snapshot read_snapshot(const location& table, const delta_log& log) {
+inline delta_snapshot read_snapshot(const location& table, const delta_log& log, std::int64_t wanted) {
     if (log.latest < 0) fail(table.path, "this is not a Delta table, because it has no commits in _delta_log; check the path");
     delta_snapshot snapshot(table);
     std::int64_t version = -1;
-    if (!log.checkpoints.empty()) {
-        version = log.checkpoints.rbegin()->first.first;
-        for (const auto& [number, part] : log.checkpoints.rbegin()->second) snapshot.apply_checkpoint(part);
+    if (const auto later = log.checkpoints.upper_bound({wanted, INT64_MAX}); later != log.checkpoints.begin()) {
+        version = std::prev(later)->first.first;
+        for (const auto& [number, part] : std::prev(later)->second) snapshot.apply_checkpoint(part);
     }
-    while (version < log.latest) {
+    while (version < wanted) {
         const auto commit = log.commits.find(++version);
         if (commit != log.commits.end()) {
             snapshot.apply_commit(commit->second);
@@ -329,6 +326,14 @@ inline delta_snapshot read_snapshot(const location& table, const delta_log& log)
     return snapshot;
 }
 
-inline listing list_delta(const location& table) { return read_snapshot(table, delta_log(table / delta_log_name)).files(); }
+inline listing list_delta(const location& table) {
+    const delta_log log(table / delta_log_name);
+    const delta_snapshot snapshot = read_snapshot(table, log, log.latest);
+    listing found = snapshot.files();
+    found.root = table.path + "/";
+    found.table_id = json_member(snapshot.metadata(), "id").dump(-1, ' ', false, nlohmann::json::error_handler_t::replace);
+    found.table_version = log.latest;
+    return found;
+}
 
 }  // namespace covey::data::detail::io

@@ -1,7 +1,7 @@
 // How staged files become a version of a Delta table: they get names of their own, and a commit in the log adds them.
 #pragma once
 
-#include <covey/data/impl/io/delta_history.ipp>
+#include <covey/data/impl/io/delta_ledger.ipp>
 #include <covey/data/impl/io/delta_partitions.ipp>
 #include <covey/data/impl/io/delta_rows.ipp>
 #include <covey/data/impl/io/destination.ipp>
@@ -11,6 +11,8 @@
 #include <thread>
 
 namespace covey::data::detail::io {
+
+inline constexpr std::string_view delta_file_ending = "-covey.parquet";
 
 /// Converts a map of a commit or a checkpoint to an object.
 inline nlohmann::json delta_map(const nlohmann::json& map) {
@@ -23,11 +25,9 @@ inline nlohmann::json delta_map(const nlohmann::json& map) {
 class writable_table {
 public:
     /// Throws if the table exists and asks something of its writers that covey does not do.
-    explicit writable_table(const location& table) {
-        const delta_log log(table / delta_log_name);
-        version = log.latest;
+    explicit writable_table(const location& table) : log(table / delta_log_name), version(log.latest) {
         if (version < 0) return;
-        snapshot.emplace(read_snapshot(table, log));
+        snapshot.emplace(read_snapshot(table, log, version));
         snapshot->files();  // throws unless it can be read
         if (const std::string what = unsupported_feature(*snapshot); !what.empty()) {
             fail(table.path,
@@ -35,7 +35,10 @@ public:
         }
     }
 
-    std::int64_t version = -1;
+    bool has_rows() const { return snapshot && !snapshot->live_files().empty(); }
+
+    delta_log log;
+    std::int64_t version;
     std::optional<delta_snapshot> snapshot;
 
 private:
@@ -66,53 +69,26 @@ private:
 
 class delta_destination final : public destination {
 public:
-    /// Each write has a staging folder of its own, so that any number can run at once. That of a resumable one is named after its plan.
+    /// Each write has a staging folder of its own, so that any number can run at once. That of a resumable one is named after its feed
+    /// or the partitions that it replaces.
     delta_destination(location table, const output_request& request)
         : destination(std::move(table), false, request), m_replaces(request.replaces) {
         remove_abandoned_staging();
-        if (!request.resume) {
-            add_to_staging_name(std::string(run_suffix) + random_id());
-            return;
-        }
-        const std::optional<write_record> shared = find_record<write_record>(record_file());  // of an earlier release
-        if (shared && std::ranges::count(request.earlier_fingerprints, shared->write.fingerprint) != 0) return;
-        const auto suffix_of = [](const std::string& fingerprint) { return "-plan-" + util::to_hex(fnv1a(fingerprint)); };
-        const auto has_staging = [&](const std::string& fingerprint) {
-            return fingerprint != request.fingerprint &&
-                   (staging().with_path(staging().path + suffix_of(fingerprint)) / write_record_name).exists();
-        };
-        const auto earlier = std::ranges::find_if(request.earlier_fingerprints, has_staging);
-        add_to_staging_name(suffix_of(earlier == request.earlier_fingerprints.end() ? request.fingerprint : *earlier));
+        const std::string name = request.is_feed() ? "feed " + request.feed : m_replaces ? "where " + m_replaces->text() : "";
+        add_to_staging_name(request.resume ? std::string(resume_suffix) + util::to_hex(fnv1a(name)) : "-run-" + random_id());
     }
 
-    bool copies_files() const override { return false; }
-
-    std::vector<std::string> receipts() const override {
+    ledger read_ledger() override {
         const writable_table table(target());
-        if (!table.snapshot) return {};
-        std::vector<std::string> all;
-        for (const auto& each : table.snapshot->receipts()) all.push_back(each.first);
+        ledger all = contents_of(ledger_in(table), table);
+        m_first_feed = feed_in(all);
         return all;
     }
-
-    bool has_unrecorded_rows() const override {
-        const writable_table table(target());
-        return has_only_unrecorded_rows(table) || (table.snapshot && table.snapshot->receipts().contains(unrecorded_receipt()));
-    }
-
-    std::set<std::string> doubted_receipts() const override {
-        const writable_table table(target());
-        if (!table.snapshot) return {};
-        return receipts_in_doubt(table.snapshot->receipts(), delta_lost_since(target(), table.snapshot->receipts(), table.version));
-    }
+    bool has_rows() const override { return writable_table(target()).has_rows(); }
 
     /// Finds covey's last commit. Those of other writers may follow it.
     std::optional<manifest> committed() const override { return find_commit({}); }
     std::optional<manifest> published(const std::string& id) const override { return find_commit(id); }
-
-    output_changes changes_since(const std::string& id, const std::vector<std::string>& keys) const override {
-        return delta_changes(target(), id, keys);
-    }
 
     void check_writable() override {
         if (target().info().IsFile()) fail(target().path, "a Delta table is a folder, but this is a file; choose another path");
@@ -140,7 +116,7 @@ public:
     }
 
     /// An append follows the commits that other writers have made meanwhile. It loses a version only to a writer that succeeds.
-    void publish(write_record& record, std::vector<partition_file> staged) const override {
+    void publish(write_record& record, std::vector<partition_file> staged, const ledger_change& change) const override {
         constexpr std::uint64_t attempts_max = 500;
         constexpr util::backoff pauses{std::chrono::milliseconds(2), std::chrono::milliseconds(1000)};
         const schema_ptr written = load_schema(record.write.schema);
@@ -153,54 +129,56 @@ public:
                 std::chrono::duration_cast<std::chrono::milliseconds>(std::chrono::system_clock::now().time_since_epoch()).count();
             check_table(table);
             check_columns(table, written);
-            std::string actions = begin_commit(table, record.write, now);
-            for (const std::string& receipt : receipts_after(table, record)) {
-                const bool is_repeated = table.snapshot && table.snapshot->receipts().contains(receipt);
-                if (is_repeated && !receipt.starts_with(shared_key)) fail_changed();  // by another run of this write
-                actions += line("txn", {{"appId", receipt}, {"version", table.version + 1}});
-            }
+            const std::string actions = begin_commit(table, record.write, now);
             if (attempt == 0) {
                 create_folder(target() / delta_log_name);
                 additions = add_files(record.write.id, staged, now);
             }
-            if (create(commit_name(table.version + 1), actions + additions)) return;
+            if (commit(table, record.write.id, actions + additions, change)) return;
             std::this_thread::sleep_for(pauses.at(attempt, random()));
         }
         fail(target().path, "cannot commit, because other writers keep changing the Delta table; write again");
     }
 
 private:
-    static constexpr std::string_view run_suffix = "-run-";
+    static constexpr std::string_view resume_suffix = "-resume-";
+    /// So many of the latest commits are searched for a write.
+    static constexpr std::size_t delta_commits_max = 1000;
 
-    static bool has_only_unrecorded_rows(const writable_table& table) {
-        return table.snapshot && !table.snapshot->live_files().empty() && !table.snapshot->receipts().contains(checked_receipt());
+    delta_ledger ledger_in(const writable_table& table) const { return {target(), table.log, table.snapshot ? &*table.snapshot : nullptr}; }
+
+    ledger contents_of(const delta_ledger& stored, const writable_table& table) const {
+        return stored.exists() || !table.snapshot ? stored.contents() : ledger_of_receipts(table.snapshot->receipts(), request());
     }
 
-    /// Returns the receipts of a commit, with one for the rows that it removes or other writers have removed. The log may forget those.
-    std::vector<std::string> receipts_after(const writable_table& table, const write_record& record) const {
-        std::vector<std::string> all = record.receipts;
-        const bool was_checked = table.snapshot && table.snapshot->receipts().contains(checked_receipt());
-        if (was_checked || !all.empty()) all.push_back(checked_receipt());
-        const bool keeps_rows = !overwrites() || !record.rewritten.empty();
-        if (!all.empty() && keeps_rows && has_only_unrecorded_rows(table)) all.push_back(unrecorded_receipt());
-        if (!was_checked) return all;
-        std::vector<std::string> removed;
-        for (const auto& each : m_first_replaced) {
-            if (!record.rewritten.contains(base_name(each.first)))
-                removed.push_back(arrow::util::UriUnescape(table.snapshot->live_files().at(each.first).uri));
-        }
-        std::optional<std::int64_t> since = 0;
-        if (!overwrites() || removed.empty()) since = delta_lost_since(target(), table.snapshot->receipts(), table.version, removed);
-        if (since) all.push_back(loss_receipt(*since));
-        return all;
+    feed_record feed_in(const ledger& all) const {
+        const auto found = all.feeds.find(request().feed);
+        return found == all.feeds.end() ? feed_record() : found->second;
+    }
+
+    /// Makes the next version, with its part of the ledger. Returns false if another writer has made it.
+    bool commit(const writable_table& table, const std::string& id, const std::string& actions, const ledger_change& change) const {
+        const std::string name = commit_name(table.version + 1);
+        if (change.added.empty() && !change.replaces_rows) return create(name, actions);
+        const delta_ledger stored = ledger_in(table);
+        ledger before = contents_of(stored, table);
+        if (m_first_feed && feed_in(before) != *m_first_feed) fail_changed();
+        const bool is_whole = change.replaces_rows || !stored.exists() || before.empty();
+        ledger added = is_whole ? change.applied_to(std::move(before), table.has_rows()) : change.added;
+        if (added.empty()) return create(name, actions);
+        const std::string segment = stored.prepare(table.version + 1, id, std::move(added), is_whole);
+        const bool is_committed = create(name, actions);
+        stored.settle(segment, is_committed);
+        return is_committed;
     }
 
     /// Removes what killed writes have left, unless they can be resumed.
     void remove_abandoned_staging() const try {
         const auto limit = std::chrono::system_clock::now() - std::chrono::weeks(1);
-        const std::string prefix = base_name(staging().path) + std::string(run_suffix);
+        const std::string prefix = base_name(staging().path) + "-";
         for (const arrow::fs::FileInfo& entry : staging().parent().entries()) {
             if (!entry.IsDirectory() || !entry.base_name().starts_with(prefix)) continue;
+            if (entry.base_name().substr(prefix.size() - 1).starts_with(resume_suffix)) continue;
             const location folder = staging().parent() / entry.base_name();
             const std::vector<arrow::fs::FileInfo> files = folder.entries();
             if (!files.empty() && std::ranges::all_of(files, [&limit](const auto& file) { return file.mtime() < limit; }))
@@ -215,9 +193,8 @@ private:
         const delta_log log(target() / delta_log_name);
         std::size_t read = 0;
         for (auto commit = log.commits.rbegin(); commit != log.commits.rend() && read < delta_commits_max; ++commit, ++read) {
-            const std::string text = location_of(commit->second).read();
-            const nlohmann::json first = nlohmann::json::parse(text.substr(0, text.find('\n')), nullptr, false);
-            const nlohmann::json& write = json_member(json_member(first, "commitInfo"), "coveyWrite");
+            const nlohmann::json info = commit_info(commit->second);
+            const nlohmann::json& write = json_member(info, "coveyWrite");
             if (write.is_null()) continue;
             try {
                 manifest found;
@@ -259,8 +236,7 @@ private:
     void check_columns(const writable_table& table, const schema_ptr& written) const {
         if (!table.snapshot || written == nullptr) return;
         const schema_ptr current = table.snapshot->columns(true);
-        const bool is_converted = !format().table_schema.empty() && !(extends() && format().change == column_change::replace);
-        const schema_ptr first = is_converted ? load_schema(format().table_schema) : arrow::schema(arrow::FieldVector{});
+        const schema_ptr first = format().table_schema.empty() ? arrow::schema(arrow::FieldVector{}) : load_schema(format().table_schema);
         if (current->Equals(*first)) return;
         if (overwrites()) fail_changed();
         for (const auto& field : current->fields()) {
@@ -460,6 +436,7 @@ private:
     std::optional<expression> m_replaces;
     std::int64_t m_first_version = -1;  // when the write began
     std::map<std::string, nlohmann::json> m_first_replaced;
+    std::optional<feed_record> m_first_feed;  // as the run of a feed has read it
 };
 
 }  // namespace covey::data::detail::io

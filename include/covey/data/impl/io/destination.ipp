@@ -61,29 +61,11 @@ private:
     std::set<std::string> m_folders;
 };
 
-/// Returns the receipts of a folder whose rows stay.
-inline std::vector<std::string> kept_receipts(const manifest& old) {
-    std::vector<std::string> all = old.receipts;
-    const bool has_rows = std::ranges::any_of(old.files, [](const partition_file& file) { return file.rows != 0; });
-    if (has_rows && old.write.shape.empty() && std::ranges::count(all, unrecorded_receipt()) == 0) all.push_back(unrecorded_receipt());
-    return all;
-}
-
-/// How an output differs from what a write has left.
-struct output_changes {
-    bool has_lost_rows = false;
-    bool has_other_rows = false;
-};
-
 /// The final place of a write, and its staging folder.
 class destination {
 public:
     destination(location target, bool single_file, const output_request& request)
-        : m_target(std::move(target)),
-          m_single_file(single_file),
-          m_overwrite(request.overwrite),
-          m_append(request.append),
-          m_how(request.how) {
+        : m_target(std::move(target)), m_single_file(single_file), m_request(request) {
         if (!m_target.is_remote()) resolve_local();
         const bool inside = m_target.is_remote() && !single_file;
         m_staging = inside ? m_target / staging_name : m_target.parent() / ("." + base_name(m_target.path) + std::string(staging_name));
@@ -95,51 +77,22 @@ public:
     const location& target() const { return m_target; }
     const location& staging() const { return m_staging; }
     location record_file() const { return m_staging / write_record_name; }
-    bool overwrites() const { return m_extends && !m_append ? copies_files() : m_overwrite; }
-    bool appends() const { return m_append || (m_extends && !copies_files()); }
-    bool extends() const { return m_extends; }
-    /// Lets a write add to the output of its own earlier run, whatever its options.
-    void set_extends(bool is_extension) { m_extends = is_extension; }
-    /// Returns true if an extension publishes the files that it keeps again, so that all are in the order of their rows.
-    virtual bool copies_files() const { return !m_append; }
-    const output_format& format() const { return m_how; }
+    const output_request& request() const { return m_request; }
+    bool overwrites() const { return m_request.overwrite; }
+    bool appends() const { return m_request.append; }
+    const output_format& format() const { return m_request.how; }
 
     /// Returns the last write that was committed.
     virtual std::optional<manifest> committed() const { return m_single_file ? std::nullopt : find_manifest(m_target); }
 
-    virtual std::vector<std::string> receipts() const { return committed().value_or(manifest{}).receipts; }
+    virtual ledger read_ledger() { return ledger_of(committed().value_or(manifest{})); }
+    virtual bool has_rows() const { return has_rows_in(committed().value_or(manifest{})); }
 
-    /// Returns true if there were rows before the first commit that has recorded its input files.
-    virtual bool has_unrecorded_rows() const {
-        return std::ranges::count(kept_receipts(committed().value_or(manifest{})), unrecorded_receipt()) != 0;
+    /// Returns true if the files of a commit are as it has left them.
+    bool is_intact(const manifest& last) const {
+        return std::ranges::all_of(last.files,
+                                   [this](const partition_file& file) { return (m_target / file.name).info().size() == file.bytes; });
     }
-
-    /// Returns the receipts whose rows may have been removed or changed.
-    virtual std::set<std::string> doubted_receipts() const {
-        receipt_times times;
-        std::int64_t position = 0;
-        for (const std::string& each : receipts()) times[each] = position++;
-        return receipts_in_doubt(times, changes_since({}, {}).has_lost_rows ? std::optional<std::int64_t>(0) : std::nullopt);
-    }
-
-    /// Compares the output with the last commit of a write, which has this id or a receipt that starts with one of the keys.
-    virtual output_changes changes_since(const std::string& /*id*/, const std::vector<std::string>& /*keys*/) const {
-        const std::optional<manifest> last = committed();
-        if (!last) return {};
-        std::map<std::string, arrow::fs::FileInfo> found = entries(!last->write.partition_by.empty());
-        output_changes changes;
-        for (const partition_file& file : last->files) {
-            const auto entry = found.extract(file.name);
-            changes.has_lost_rows = changes.has_lost_rows || entry.empty() || entry.mapped().size() != file.bytes;
-        }
-        changes.has_other_rows = std::ranges::any_of(found, [this](const auto& each) {
-            return each.second.IsFile() && !is_hidden(base_name(each.first)) && format_of(each.first) == m_how.format;
-        });
-        return changes;
-    }
-
-    /// Returns true if there is output from any writer.
-    bool has_output() const { return m_single_file ? m_target.exists() : !entries(false).empty(); }
 
     /// Returns the write with this id, if it was committed.
     virtual std::optional<manifest> published(const std::string& id) const {
@@ -152,7 +105,7 @@ public:
 
     /// Returns the saved schema that the output has once rows of these columns are written. Throws if they cannot be appended.
     virtual std::string columns_with(const std::string& schema) const {
-        const std::optional<manifest> old = m_append ? committed() : std::nullopt;
+        const std::optional<manifest> old = appends() ? committed() : std::nullopt;
         const schema_ptr before = old ? columns_of(*old) : nullptr;
         if (before == nullptr) return schema;
         const schema_ptr added = load_schema(schema);
@@ -174,14 +127,16 @@ public:
     }
 
     /// Publishes staged files atomically. They stay in the staging folder, so that an interrupted commit can be repeated.
-    virtual void publish(write_record& record, std::vector<partition_file> staged) const {
+    virtual void publish(write_record& record, std::vector<partition_file> staged, const ledger_change& change) const {
         std::vector<std::string> replaced = existing_files();
         if (m_single_file) return publish_file(staged.front());
-        manifest result = m_append ? committed().value_or(manifest{}) : manifest{};
-        result.receipts = kept_receipts(result);
+        const manifest old = committed().value_or(manifest{});
+        manifest result = appends() ? old : manifest{};
+        result.recorded = change.applied_to(ledger_of(old), has_rows_in(old));
+        if (result.recorded.feeds.empty() && result.recorded.loaded.entries.size() > loaded_files_max)
+            result.recorded = {.has_unrecorded_rows = true};
         const std::string old_schema = std::exchange(result.write, record.write).schema;
         if (result.write.schema.empty()) result.write.schema = old_schema;
-        result.receipts.insert(result.receipts.end(), record.receipts.begin(), record.receipts.end());
         // A file without rows only keeps the columns of an empty dataset.
         const auto is_empty = [](const partition_file& file) { return file.rows == 0; };
         if (!std::ranges::all_of(staged, is_empty)) std::erase_if(result.files, is_empty);
@@ -199,7 +154,7 @@ public:
             origins.emplace_back(m_target / result.files[i].name, i);
         const std::size_t count = result.files.size() + staged.size();
         for (partition_file& file : staged) {
-            origins.emplace_back((file.is_published ? m_target : m_staging) / file.name, result.files.size());
+            origins.emplace_back(m_staging / file.name, result.files.size());
             file.name = hive_folders(std::exchange(file.values, {}));
             file.name.append(part_name(result.files.size(), count)).append(suffix).append(record.write.extension);
             if (m_target.is_remote()) record.publishing.push_back(file.name);
@@ -226,7 +181,7 @@ public:
     std::optional<manifest> settle(write_record& record) const {
         std::optional<manifest> done = published(record.write.id);
         for (const std::string& name : done ? record.replaced : record.publishing) remove_path(m_target / name);
-        if (m_target.is_remote() && !m_single_file && m_how.format != file_format::delta) manifest_store(m_target).remove_others();
+        if (m_target.is_remote() && !m_single_file && m_request.how.format != file_format::delta) manifest_store(m_target).remove_others();
         record.publishing.clear();
         record.replaced.clear();
         if (!m_target.is_remote() && !m_target.exists() && set_aside().exists()) rename_path(set_aside(), m_target);
@@ -270,6 +225,16 @@ protected:
     }
 
 private:
+    /// A manifest costs an empty file for every two files in its ledger, which only a feed needs without limit.
+    static constexpr std::size_t loaded_files_max = 10'000;
+
+    static bool has_rows_in(const manifest& last) {
+        return std::ranges::any_of(last.files, [](const partition_file& file) { return file.rows != 0; });
+    }
+    ledger ledger_of(const manifest& last) const {
+        return last.receipts.empty() ? last.recorded : ledger_of_receipts(last.receipts, m_request);
+    }
+
     /// Returns the names of the files that are there. Throws if they may not be replaced or added to.
     std::vector<std::string> existing_files() const {
         const arrow::fs::FileInfo info = m_target.info();
@@ -278,10 +243,10 @@ private:
             fail(m_target.path, m_single_file ? "the output is one file, but this is not a regular file; choose another path"
                                               : "the output is a folder, but this is a file; choose another path");
         }
-        if (!overwrites() && !m_append && (m_single_file || !entries(false).empty())) fail_exists();
+        if (!overwrites() && !appends() && (m_single_file || !entries(false).empty())) fail_exists();
         if (m_single_file) return {};
         const std::optional<manifest> old = committed();
-        if (m_append && old) check_appendable(old->write);
+        if (appends() && old) check_appendable(old->write);
         std::set<std::string> listed;
         if (old) {
             for (const partition_file& file : old->files) listed.insert(file.name);
@@ -295,9 +260,9 @@ private:
             if (name == manifest_name || (old && is_partition(each))) continue;
             const bool is_data = old ? listed.contains(name) : name.starts_with("part-") && format_of(name) != file_format::automatic;
             const bool is_marker = name == "_SUCCESS" || (name.starts_with('.') && name.ends_with(".crc"));
-            if (m_append && !old) fail(m_target.path, "cannot append to a folder that covey has not written; choose another path");
+            if (appends() && !old) fail(m_target.path, "cannot append to a folder that covey has not written; choose another path");
             if (!each.second.IsFile() || !(is_data || is_marker)) {
-                fail(m_target.path, std::string(m_append ? "cannot append to" : "cannot overwrite") + " the folder, because " +
+                fail(m_target.path, std::string(appends() ? "cannot append to" : "cannot overwrite") + " the folder, because " +
                                         in_quotes(name) + " is not part of a dataset; move it away, or choose another path");
             }
             names.push_back(name);
@@ -306,16 +271,17 @@ private:
     }
 
     void check_appendable(const write_identity& old) const {
-        if (format_of(old.extension) != m_how.format) {
+        if (format_of(old.extension) != m_request.how.format) {
             fail(m_target.path,
                  "cannot append, because the files there end in " + old.extension + "; write that format, or overwrite the output");
         }
-        if (!is_same_partitioning(old.partition_by, m_how.partition_by)) fail_partitioning(m_target, old.partition_by);
+        if (!is_same_partitioning(old.partition_by, m_request.how.partition_by)) fail_partitioning(m_target, old.partition_by);
     }
 
-    /// Returns null for text files of a release that did not record their columns.
+    /// Returns null for text files whose manifest lacks their columns.
     schema_ptr columns_of(const manifest& old) const {
-        if (!old.write.schema.empty() || old.files.empty() || m_how.format != file_format::parquet) return load_schema(old.write.schema);
+        if (!old.write.schema.empty() || old.files.empty() || m_request.how.format != file_format::parquet)
+            return load_schema(old.write.schema);
         const location first = m_target / old.files[0].name;
         schema_ptr schema;
         first.check(open_parquet_file(file_at(first, first.info()))->GetSchema(&schema), "cannot read the Parquet schema");
@@ -341,12 +307,12 @@ private:
         const location file = m_staging / staged.name;
         if (m_target.is_remote()) return duplicate(file, m_target, staged.bytes);
         copy_permissions(m_target, file);
-        if (m_overwrite || !rename_with(file, m_target, RENAME_NOREPLACE)) rename_path(file, m_target);
+        if (overwrites() || !rename_with(file, m_target, RENAME_NOREPLACE)) rename_path(file, m_target);
         sync_path(m_target.parent());
     }
 
     void publish_folder(const location& folder) const {
-        if ((!overwrites() && !m_append) || !m_target.exists()) {
+        if ((!overwrites() && !appends()) || !m_target.exists()) {
             rename_path(folder, m_target);  // fails if the target has any entry
         } else if (!rename_with(folder, m_target, RENAME_EXCHANGE)) {
             remove_path(set_aside());
@@ -359,10 +325,7 @@ private:
     location m_target;
     location m_staging;
     bool m_single_file;
-    bool m_overwrite;
-    bool m_append;
-    bool m_extends = false;
-    output_format m_how;
+    output_request m_request;
 };
 
 }  // namespace covey::data::detail::io

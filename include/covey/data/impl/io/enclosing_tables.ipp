@@ -57,7 +57,7 @@ private:
     const table* read_delta_table(const location& folder) {
         const delta_log log(folder / delta_log_name);
         if (log.latest < 0) return nullptr;
-        const delta_snapshot snapshot = read_snapshot(folder, log);
+        const delta_snapshot snapshot = read_snapshot(folder, log, log.latest);
         table& found = m_tables.emplace_back(table{folder.path, "Delta"});
         for (const auto& [path, file] : snapshot.live_files()) {
             if (file.deletions.is_null()) found.intact.insert(path);

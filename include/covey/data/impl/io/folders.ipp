@@ -56,7 +56,7 @@ public:
                 fail(where.path, "the folder is a Delta table, whose files include deleted rows; read it by itself, in the format `delta`");
             }
             for (const auto& [name, entry] : entries) {
-                if (!leaves_out(where / name)) add(where / name, entry);
+                if (!leaves_out(where / name, entries)) add(where / name, entry);
             }
         }
     }
@@ -73,7 +73,7 @@ public:
             const bool is_broken_link = entry.type() == arrow::fs::FileType::NotFound;
             if (glob.size() > 1 && !entry.IsDirectory() && !is_broken_link) continue;
             const bool is_asked_for = name == pattern || (name.front() == pattern.front() && !is_marker(name));
-            if (!is_asked_for && leaves_out(folder / name)) continue;
+            if (!is_asked_for && leaves_out(folder / name, entries)) continue;
             if (glob.size() == 1) {
                 add(folder / name, entry);
             } else if (is_broken_link) {
@@ -122,12 +122,25 @@ private:
         if (m_ignored.insert(where.path).second) m_result.ignored.push_back({.file = where.path, .cause = std::move(cause)});
     }
 
-    /// Beside a table's files, a name that starts with `_` usually has other contents. Beside photos or documents, it does not.
-    bool leaves_out(const location& where) {
+    /// Returns true for a file with the extension of a visible one beside it, or with that of any format if there is none.
+    static bool is_like_others(const std::string& name, const entry_map& entries) {
+        if (!entries.at(name).IsFile() || format_of(name) == file_format::automatic) return false;
+        bool has_others = false;
+        for (const auto& [other, info] : entries) {
+            if (is_hidden(other)) continue;
+            if (info.IsFile() && other.ends_with(name.substr(name.rfind('.')))) return true;
+            has_others = true;
+        }
+        return !has_others;
+    }
+
+    /// Beside a table's files, a name that starts with `_` has other contents if its extension differs.
+    bool leaves_out(const location& where, const entry_map& entries) {
         const std::string name = base_name(where.path);
         if (is_marker(name)) return true;
-        const bool reads_whole_files = m_from.format == file_format::binary || m_from.format == file_format::documents;
-        if (!is_hidden(name) || (name[0] == '_' && (reads_whole_files || name.find('=') != std::string::npos))) return false;
+        if (!is_hidden(name)) return false;
+        if (name[0] == '_' && (is_row_per_file(m_from.format) || name.find('=') != std::string::npos || is_like_others(name, entries)))
+            return false;
         ignore(where, "its name starts with " + in_quotes(name.substr(0, 1)) + "; to read it, name it in a path or glob");
         return true;
     }

@@ -1,9 +1,11 @@
 // The splits and the schema of a source.
 #pragma once
 
+#include <covey/data/detail/value_kinds.hpp>
 #include <covey/data/impl/io/column_types.ipp>
 #include <covey/data/impl/io/ipc_reader.ipp>
 #include <covey/data/impl/io/json_schema.ipp>
+#include <covey/data/impl/io/pandas_metadata.ipp>
 #include <covey/data/impl/io/parquet_reader.ipp>
 #include <covey/data/impl/io/tar_reader.ipp>
 
@@ -45,12 +47,11 @@ public:
 
     const std::vector<arrow_expression>& conjuncts() const { return m_conjuncts; }
 
-    /// Returns a file's layout, with a plain schema.
+    /// Returns a file's layout, with plain types.
     file_layout inspect(const input_file& file) const {
         file_layout layout = read_layout(file);
         if (layout.schema == nullptr) return layout;
-        std::ranges::move(pandas_doubts(file, *layout.schema), std::back_inserter(layout.doubts));
-        layout.schema = plain_schema(*layout.schema);
+        if (m_format == file_format::parquet || m_format == file_format::ipc) apply_metadata(file, layout);
         for (const auto& field : layout.schema->fields()) {
             if (layout.schema->GetFieldIndex(field->name()) >= 0) continue;
             fail(file.path, "the file has two columns named " + in_quotes(field->name()) + "; rename one");
@@ -66,6 +67,19 @@ public:
     }
 
 private:
+    void apply_metadata(const input_file& file, file_layout& layout) const {
+        const nlohmann::json frame = pandas_frame(*layout.schema);
+        schema_ptr columns = with_periods_marked(frame, *plain_schema(*layout.schema));
+        if (const std::optional<range_index> index = file.deleted ? std::nullopt : find_range_index(frame, *columns, layout.rows)) {
+            // No statistics know the index, and only Parquet tells where a split begins.
+            layout = m_format == file_format::ipc ? inspect_ipc(file, INT64_MAX)
+                                                  : inspect_parquet(file, m_split_bytes, {}, *m_fixed, m_table, {});
+            for (split& each : layout.splits) each.index = index;
+            columns = value_of(columns->AddField(columns->num_fields(), arrow::field(index->name, arrow::int64())));
+        }
+        layout.schema = std::move(columns);
+    }
+
     file_layout read_layout(const input_file& file) const {
         switch (m_format) {
             case file_format::parquet: return inspect_parquet(file, m_split_bytes, m_conjuncts, *m_fixed, m_table, m_order);
@@ -100,18 +114,17 @@ public:
     void add(const std::string& file, const arrow::Schema& own) {
         const arrow::Schema earlier(m_fields);
         for (auto field : own.fields()) {
-            for (const schema_ptr& fixed : m_fixed) {
-                if (const int index = find_column(*fixed, field->name()); index >= 0) field = field->WithType(fixed->field(index)->type());
-            }
+            if (const type_ptr type = fixed_type(field->name()); type != nullptr && !m_is_csv && !m_is_json)
+                field = arrow::field(field->name(), type);
             int index = earlier.GetFieldIndex(field->name());
             if (index < 0) {
                 index = find_column(earlier, field->name());
                 const bool is_another = index >= 0 && (own.GetFieldIndex(earlier.field(index)->name()) >= 0 ||
-                                                       (!m_is_csv && merged_type(earlier.field(index)->type(), field->type()) == nullptr));
+                                                       (!m_is_csv && !go_together(earlier.field(index)->type(), field->type())));
                 if (is_another) index = -1;
             }
             if (index >= 0) {
-                merge(static_cast<std::size_t>(index), file, field->type());
+                merge(static_cast<std::size_t>(index), file, *field);
             } else {
                 m_origins.emplace_back(file, field->type());
                 m_fields.push_back(std::move(field));
@@ -121,11 +134,56 @@ public:
 
     const arrow::FieldVector& fields() const { return m_fields; }
 
+    /// Returns the fields with their final types. `table` is null, or has types with which text is parsed.
+    arrow::FieldVector settled(const schema_ptr& table) const {
+        arrow::FieldVector all = m_fields;
+        for (auto& field : all) {
+            const int index = table == nullptr ? -1 : find_column(*table, field->name());
+            type_ptr type = fixed_type(field->name());
+            if (type == nullptr && index >= 0 && can_parse_as(*field, *table->field(index)->type())) type = table->field(index)->type();
+            if (type != nullptr) {
+                field = arrow::field(field->name(), type);
+            } else if (m_is_json) {
+                const bool is_mixed = field->type()->Equals(*mixed_type());
+                field = arrow::field(field->name(), settled_type(field->type()),
+                                     is_mixed ? arrow::key_value_metadata({mixed_key}, {""}) : nullptr);
+            }
+        }
+        return all;
+    }
+
 private:
-    void merge(std::size_t index, const std::string& file, const type_ptr& type) {
+    type_ptr fixed_type(const std::string& name) const {
+        type_ptr type;
+        for (const schema_ptr& fixed : m_fixed) {
+            if (const int index = find_column(*fixed, name); index >= 0) type = fixed->field(index)->type();
+        }
+        return type;
+    }
+
+    bool go_together(const type_ptr& left, const type_ptr& right) const {
+        return m_is_json ? !merged_json_type(left, right)->Equals(*mixed_type()) : merged_type(left, right) != nullptr;
+    }
+
+    /// The output converts the other columns itself, such as times to its zone.
+    bool can_parse_as(const arrow::Field& own, const arrow::DataType& type) const {
+        if ((!m_is_csv && !m_is_json) || type.id() == arrow::Type::NA || type.num_fields() != 0) return false;
+        if (arrow::is_string(type.id()) || own.type()->id() == arrow::Type::NA) return true;
+        if (m_is_json) return is_number(type) && (is_number(*own.type()) || own.type()->Equals(*mixed_type()));
+        return !value_kinds::of(own).has_values() || is_number(type) || type.id() == arrow::Type::BOOL;
+    }
+
+    void merge(std::size_t index, const std::string& file, const arrow::Field& added) {
         std::shared_ptr<arrow::Field>& field = m_fields[index];
-        type_ptr common = m_is_json ? merged_json_type(field->type(), type) : merged_type(field->type(), type);
-        if (common == nullptr && m_is_csv) common = arrow::utf8();  // as if the files were one
+        if (m_is_csv) {
+            value_kinds both = value_kinds::of(*field);
+            both.add(value_kinds::of(added));
+            field = both.field(field->name());
+            return;
+        }
+        const type_ptr& type = added.type();
+        if (added.HasMetadata()) field = field->WithMetadata(added.metadata());
+        const type_ptr common = m_is_json ? merged_json_type(field->type(), type) : merged_type(field->type(), type);
         if (common == nullptr) {
             fail(file, "column " + in_quotes(field->name()) + " has the type " + type->ToString() + " here and " +
                            m_origins[index].second->ToString() + " in " + m_origins[index].first +
@@ -154,7 +212,6 @@ COVEY_INLINE inspection inspect_files(const source& from, const listing& files, 
     const io::partition_pruner pruner(inspector.conjuncts(), io::partition_schema(from, files));
     inspection result;
     std::set<std::string> seen;
-    std::set<std::string> doubted;
     const auto add_schema = [&](const input_file& file, const schema_ptr& schema) {
         std::string saved = save_schema(schema);
         if (schema != nullptr && seen.insert(saved).second) result.schemas.emplace_back(file.path, std::move(saved));
@@ -170,9 +227,7 @@ COVEY_INLINE inspection inspect_files(const source& from, const listing& files, 
             add_schema(file, layout.schema);
             if (is_excluded) continue;
             std::ranges::move(layout.splits, std::back_inserter(result.splits));
-            for (column_doubt& each : layout.doubts) {
-                if (doubted.insert(each.column).second) result.doubts.push_back(std::move(each));
-            }
+            result.notes.merge(layout.notes);
         } catch (const std::exception& error) {
             bad_record record = io::blame_contents(file, error);  // throws if the storage has failed
             if (!is_excluded) io::report(from.on_bad_input == bad_input::skip ? &result.skipped : nullptr, std::move(record));
@@ -210,9 +265,9 @@ COVEY_INLINE std::optional<bad_record> check_headers(const source& from, const l
     return std::nullopt;
 }
 
-COVEY_INLINE schema_ptr source_schema(const source& from, const listing& files,
-                                      const std::vector<std::pair<std::string, std::string>>& schemas) {
-    if (!from.row_schema.empty()) return plain_schema(*load_schema(from.row_schema));
+COVEY_INLINE united_columns unite_columns(const source& from, const listing& files,
+                                          const std::vector<std::pair<std::string, std::string>>& schemas, const std::string& table_types) {
+    if (!from.row_schema.empty()) return {plain_schema(*load_schema(from.row_schema))};
     const schema_ptr declared = declared_types(from);
     const schema_ptr partitions = io::partition_schema(from, files);
     io::column_union columns(files.format, {partitions, declared});
@@ -220,9 +275,13 @@ COVEY_INLINE schema_ptr source_schema(const source& from, const listing& files,
         columns.add({}, *load_schema(files.schema));
     } else {
         for (const auto& [file, saved] : schemas) columns.add(file, *load_schema(saved));
-        if (columns.fields().empty() && !files.empty_schema.empty()) columns.add({}, *load_schema(files.empty_schema));
     }
-    arrow::FieldVector fields = columns.fields();
+    const bool is_empty = columns.fields().empty() && !files.empty_schema.empty();
+    arrow::FieldVector fields = is_empty ? load_schema(files.empty_schema)->fields() : columns.settled(load_schema(table_types));
+    for (auto& field : fields) {
+        if (const int index = find_column(*declared, field->name()); is_empty && index >= 0)
+            field = field->WithType(declared->field(index)->type());
+    }
     const arrow::Schema in_files(fields);
     for (const auto& field : partitions->fields()) {
         if (find_column(in_files, field->name()) < 0) fields.push_back(field);
@@ -233,12 +292,17 @@ COVEY_INLINE schema_ptr source_schema(const source& from, const listing& files,
         }
         fields.push_back(arrow::field(from.path_column, arrow::utf8()));
     }
-    schema_ptr result = plain_schema(arrow::Schema(std::move(fields)));
+    const schema_ptr result = arrow::schema(std::move(fields));
     for (const auto& field : declared->fields()) {
         if (in_files.num_fields() == 0 || find_column(*result, field->name()) >= 0) continue;
         throw data_error("column_types: there is no column " + io::in_quotes(field->name()) + "; the columns are " + describe(*result));
     }
-    return result;
+    return {result, files.schema.empty() ? arrow::schema(columns.fields()) : nullptr};
+}
+
+COVEY_INLINE schema_ptr source_schema(const source& from, const listing& files,
+                                      const std::vector<std::pair<std::string, std::string>>& schemas) {
+    return plain_schema(*unite_columns(from, files, schemas, {}).marked);
 }
 
 }  // namespace covey::data::detail

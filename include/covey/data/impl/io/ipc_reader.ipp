@@ -26,6 +26,7 @@ inline file_layout inspect_ipc(const input_file& file, std::int64_t split_bytes)
     }
     const auto reader = value_of(arrow::ipc::RecordBatchFileReader::Open(input, ipc_options()), ipc_failure);
     file_layout layout{.schema = reader->schema()};
+    if (layout.schema->HasMetadata()) layout.rows = reader->CountRows().ValueOr(-1);  // for the index of pandas
     const std::int64_t count = reader->num_record_batches();
     const std::int64_t batch_bytes = file.size / std::max<std::int64_t>(count, 1) + 1;
     const std::int64_t step = std::clamp<std::int64_t>(split_bytes / batch_bytes, 1, count + 1);

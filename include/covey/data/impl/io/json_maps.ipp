@@ -1,5 +1,6 @@
 // JSON objects whose keys are data, such as word counts. As a struct, each key would cost a value in every row, so they become maps.
 // Arrow's parser has no maps. It gets them as arrays of {"key", "value"}, which have the same layout.
+// Values of different kinds become text, which it gets in quotes.
 #pragma once
 
 #include <covey/core/hash.hpp>
@@ -9,7 +10,6 @@
 #include <nlohmann/json.hpp>
 
 #include <deque>
-#include <map>
 #include <span>
 #include <unordered_set>
 
@@ -49,30 +49,28 @@ inline int count_maps(const arrow::FieldVector& fields) {
     return count;
 }
 
-inline type_ptr merged_json_type(const type_ptr& left, const type_ptr& right);
+/// Two types that only inference uses. One stands for text that holds values of several kinds, and one for an int64 that a double would
+/// round. @{
+inline type_ptr mixed_type() { return arrow::large_utf8(); }
+inline type_ptr wide_integer_type() { return arrow::decimal128(19, 0); }
+/// @}
 
-/// Returns the map that holds members of these types. If they disagree, it returns null or, with `always`, leaves that to the reader.
-inline type_ptr json_map_of(const arrow::FieldVector& members, bool always) {
-    type_ptr common = arrow::null();
-    for (const auto& each : members) {
-        const type_ptr merged = merged_json_type(common, each->type());
-        if (merged == nullptr && !always) return nullptr;
-        if (merged != nullptr) common = merged;
-    }
-    return arrow::map(arrow::utf8(), common);
+/// Returns the type with ordinary ones in place of those.
+inline type_ptr settled_type(const type_ptr& type) {
+    if (type->Equals(*mixed_type())) return arrow::utf8();
+    if (type->Equals(*wide_integer_type())) return arrow::int64();
+    if (type->id() == arrow::Type::MAP) return arrow::map(arrow::utf8(), settled_type(entry_value_type(*type)));
+    arrow::FieldVector fields = type->fields();
+    for (auto& field : fields) field = field->WithType(settled_type(field->type()));
+    return type->id() == arrow::Type::STRUCT ? arrow::struct_(fields) : type->id() == arrow::Type::LIST ? arrow::list(fields[0]) : type;
 }
 
-/// Returns the map for members that may disagree. Those of the most common kind decide, and the others are left to the reader.
-inline type_ptr json_map_of_most(arrow::FieldVector members) {
-    const auto kind_of = [](const auto& each) { return is_number(*each->type()) ? arrow::Type::DOUBLE : each->type()->id(); };
-    std::map<arrow::Type::type, std::size_t> counts;
-    arrow::Type::type most = arrow::Type::NA;
-    for (const auto& each : members) {
-        if (kind_of(each) != arrow::Type::NA && ++counts[kind_of(each)] > counts[most]) most = kind_of(each);
-    }
-    const auto first = std::ranges::find(members, most, kind_of);
-    if (first != members.end()) members.insert(members.begin(), std::shared_ptr(*first));
-    return json_map_of(members, true);
+inline type_ptr merged_json_type(const type_ptr& left, const type_ptr& right);
+
+inline type_ptr json_map_of(const arrow::FieldVector& members) {
+    type_ptr common = arrow::null();
+    for (const auto& each : members) common = merged_json_type(common, each->type());
+    return arrow::map(arrow::utf8(), common);
 }
 
 inline type_ptr merged_json_structs(const arrow::StructType& left, const arrow::StructType& right) {
@@ -80,38 +78,41 @@ inline type_ptr merged_json_structs(const arrow::StructType& left, const arrow::
     for (const auto& field : right.fields()) {
         const int index = left.GetFieldIndex(field->name());
         const type_ptr type = index < 0 ? field->type() : merged_json_type(left.field(index)->type(), field->type());
-        if (type == nullptr) return nullptr;
         (index < 0 ? fields.emplace_back() : fields[static_cast<std::size_t>(index)]) = arrow::field(field->name(), type);
     }
     const std::size_t fewer = std::min(left.fields().size(), right.fields().size());
     const bool keeps_growing = fields.size() > std::max({left.fields().size(), right.fields().size(), sparse_keys_max, 8 * fewer});
-    if (fields.size() > (keeps_growing ? mixed_keys_max : struct_keys_max)) return json_map_of_most(std::move(fields));
-    const type_ptr map = keeps_growing ? json_map_of(fields, false) : nullptr;
-    return map != nullptr ? map : arrow::struct_(fields);
+    if (fields.size() > (keeps_growing ? mixed_keys_max : struct_keys_max)) return json_map_of(fields);
+    const type_ptr map = keeps_growing ? json_map_of(fields) : nullptr;
+    return map != nullptr && !entry_value_type(*map)->Equals(*mixed_type()) ? map : arrow::struct_(fields);
 }
 
-/// As merged_type, but objects may become a map.
+/// Returns the type that holds the values of both. Objects may become a map.
 inline type_ptr merged_json_type(const type_ptr& left, const type_ptr& right) {
-    if (left->Equals(*right)) return left;
+    if (left->Equals(*right) || right->id() == arrow::Type::NA) return left;
+    if (left->id() == arrow::Type::NA) return right;
+    if (is_number(*left) && is_number(*right)) {
+        const auto either = [&](const type_ptr& type) { return left->Equals(*type) || right->Equals(*type); };
+        if (either(arrow::float64())) return either(arrow::int64()) ? arrow::float64() : mixed_type();
+        return either(arrow::int64()) && either(wide_integer_type()) ? wide_integer_type() : arrow::decimal128(decimal_digits_max, 0);
+    }
     if (left->id() == arrow::Type::STRUCT && right->id() == arrow::Type::STRUCT)
         return merged_json_structs(static_cast<const arrow::StructType&>(*left), static_cast<const arrow::StructType&>(*right));
-    if (left->id() == arrow::Type::LIST && right->id() == arrow::Type::LIST) {
-        const type_ptr element = merged_json_type(left->field(0)->type(), right->field(0)->type());
-        return element == nullptr ? nullptr : arrow::list(element);
-    }
-    if (left->id() != arrow::Type::MAP && right->id() != arrow::Type::MAP) return merged_type(left, right);
+    if (left->id() == arrow::Type::LIST && right->id() == arrow::Type::LIST)
+        return arrow::list(merged_json_type(left->field(0)->type(), right->field(0)->type()));
+    if (left->id() != arrow::Type::MAP && right->id() != arrow::Type::MAP) return mixed_type();
     arrow::FieldVector members;
     for (const type_ptr& side : {left, right}) {
-        const bool is_empty = side->id() == arrow::Type::NA || side->Equals(*arrow::list(arrow::null()));
+        const bool is_empty = side->Equals(*arrow::list(arrow::null()));
         if (const type_ptr values = entry_value_type(*side)) {
             members.insert(left->id() == arrow::Type::STRUCT ? members.begin() : members.end(), arrow::field("", values));
         } else if (side->id() == arrow::Type::STRUCT) {
             members.insert(members.end(), side->fields().begin(), side->fields().end());
         } else if (!is_empty) {
-            return nullptr;
+            return mixed_type();
         }
     }
-    return json_map_of(members, true);
+    return json_map_of(members);
 }
 
 /// Returns true if the records have many more distinct keys than each of them has, at any depth.
@@ -131,14 +132,23 @@ inline bool has_sparse_keys(std::span<const text_line> records) {
     return distinct.size() > sparse_keys_max && distinct.size() * records.size() > 4 * count;
 }
 
-/// Rewrites the objects that are maps as arrays of entries. A malformed line stays malformed.
-class json_map_rewriter {
+/// Rewrites records so that Arrow's parser can read them as some columns. A malformed line stays malformed.
+class json_rewriter {
 public:
+    /// Objects that are maps always become arrays of entries.
+    struct changes {
+        arrow::Type::type text = arrow::Type::NA;  ///< where the columns have this type, any value becomes a string
+        bool respells = false;                     ///< a field of the record gets the letter case of its column
+    };
+
+    explicit json_rewriter(changes wanted) noexcept : m_wanted(wanted) {}
+
     /// The changed records are valid for as long as it exists.
     void apply(const arrow::FieldVector& columns, std::span<text_line> records) {
-        if (count_maps(columns) == 0) return;
+        if (count_maps(columns) == 0 && !has_text(columns) && !m_wanted.respells) return;
         const arrow::StructType row(columns);
-        for (text_line& record : records) record.text = m_changed.emplace_back(rewritten(record.text, row));
+        const arrow::Schema names(columns);
+        for (text_line& record : records) record.text = m_changed.emplace_back(rewritten(record.text, row, names));
     }
 
 private:
@@ -147,6 +157,7 @@ private:
         const arrow::DataType* member = nullptr;  // of the value that comes next
         bool is_map = false;
         bool has_entry = false;
+        bool is_array = false;
     };
 
     static const arrow::DataType* member_named(const arrow::DataType* type, std::string_view quoted) {
@@ -162,24 +173,64 @@ private:
 
     static container opened_by(char bracket, const arrow::DataType* type) {
         if (type == nullptr) return {};
-        if (bracket == '[') return {type, arrow::is_list_like(type->id()) ? type->field(0)->type().get() : nullptr};
+        if (bracket == '[') return {type, arrow::is_list_like(type->id()) ? type->field(0)->type().get() : nullptr, false, false, true};
         const type_ptr values = entry_value_type(*type);
         return {type, values.get(), values != nullptr};
     }
 
-    static std::string rewritten(std::string_view line, const arrow::DataType& row) {
+    bool is_text(const arrow::DataType* type) const {
+        return type != nullptr && type->id() == m_wanted.text && type->id() != arrow::Type::NA;
+    }
+    bool has_text(const arrow::FieldVector& fields) const {
+        return std::ranges::any_of(fields,
+                                   [this](const auto& each) { return is_text(each->type().get()) || has_text(each->type()->fields()); });
+    }
+
+    /// Returns the value that starts here, unless it is null or malformed.
+    static std::string_view value_at(std::string_view line, std::size_t first) {
+        std::size_t end = first;
+        for (int depth = 0; end < line.size() && (depth > 0 || std::string_view(",]} \t\r").find(line[end]) == line.npos); ++end) {
+            depth += line[end] == '{' || line[end] == '[' ? 1 : line[end] == '}' || line[end] == ']' ? -1 : 0;
+            if (line[end] == '"') end = json_string_end(line, end);
+        }
+        const std::string_view value = line.substr(first, end - first);
+        const bool is_word = value == "NaN" || value == "Infinity" || value == "-Infinity";
+        return !value.empty() && value != "null" && (is_word || nlohmann::json::accept(value)) ? value : std::string_view();
+    }
+
+    /// Returns a key as its column spells it, unless the line has that spelling too.
+    static std::string respelled(std::string_view quoted, std::string_view line, const arrow::Schema& names) {
+        const int index = find_column(names, quoted.substr(1, quoted.size() - 2));
+        const std::string other = index < 0 ? "" : in_quotes(names.field(index)->name());
+        for (std::size_t at = other.empty() || other == quoted ? line.npos : line.find(other); at != line.npos;
+             at = line.find(other, at + 1)) {
+            if (is_json_key(line, at + other.size() - 1)) return std::string(quoted);
+        }
+        return other.empty() ? std::string(quoted) : other;
+    }
+
+    std::string rewritten(std::string_view line, const arrow::DataType& row, const arrow::Schema& names) const {
         std::string text;
         std::vector<container> open{{nullptr, &row}};
+        char last = 0;  // apart from spaces
         for (std::size_t i = 0; i < line.size(); ++i) {
             const char c = line[i];
             container& inner = open.back();
+            const bool starts_value = last == ':' || (inner.is_array && (last == '[' || last == ','));
+            if (c != ' ' && c != '\t' && c != '\r') last = c;
             if (c == '"') {
                 const std::size_t first = std::exchange(i, json_string_end(line, i));
-                const std::string_view quoted = line.substr(first, i + 1 - first);
+                std::string_view quoted = line.substr(first, i + 1 - first);
                 const bool is_key = is_json_key(line, i);
+                const std::string name = is_key && open.size() == 2 && m_wanted.respells ? respelled(quoted, line, names) : "";
+                if (!name.empty()) quoted = name;
                 if (is_key && !inner.is_map) inner.member = member_named(inner.type, quoted);
                 inner.has_entry = inner.has_entry || is_key;
                 text.append(is_key && inner.is_map ? R"({"key":)" : "").append(quoted).append(is_key && inner.is_map ? R"(,"value")" : "");
+            } else if (const std::string_view value = starts_value && is_text(inner.member) ? value_at(line, i) : ""; !value.empty()) {
+                text += nlohmann::json(value).dump();
+                i += value.size() - 1;
+                last = '"';
             } else if (c == '{' || c == '[') {
                 open.push_back(opened_by(c, inner.member));
                 text += open.back().is_map ? '[' : c;
@@ -193,6 +244,7 @@ private:
         return text;
     }
 
+    changes m_wanted;
     std::deque<std::string> m_changed;
 };
 

@@ -2,7 +2,6 @@
 #pragma once
 
 #include <covey/data/impl/io/json_schema.ipp>
-#include <covey/util/read_number.hpp>
 
 #include <arrow/json/reader.h>
 
@@ -20,15 +19,18 @@ inline type_ptr json_parse_type(const type_ptr& wanted, const type_ptr& sampled)
         }
         return arrow::struct_(fields);
     }
+    if (id == arrow::Type::MAP && entry_value_type(*wanted) != nullptr) {
+        const type_ptr values = json_parse_type(entry_value_type(*wanted), seen == arrow::Type::MAP ? entry_value_type(*sampled) : nullptr);
+        return arrow::list(arrow::struct_({arrow::field("key", arrow::utf8()), arrow::field("value", values)}));
+    }
     if (arrow::is_list_like(id)) {
         return arrow::list(json_parse_type(wanted->field(0)->type(), seen == arrow::Type::LIST ? sampled->field(0)->type() : nullptr));
     }
     if (arrow::is_decimal(id) || id == arrow::Type::NA) return wanted;
-    if (is_uuid(*wanted)) return arrow::utf8();
+    if (is_uuid(*wanted) || arrow::is_string(id)) return arrow::utf8();
     if (seen == arrow::Type::STRING) return arrow::is_base_binary_like(id) ? wanted : sampled;
     if (arrow::is_temporal(id))
         return arrow::is_integer(seen) ? (wanted->bit_width() == 32 ? arrow::int32() : arrow::int64()) : arrow::utf8();
-    if (arrow::is_string(id) && (arrow::is_integer(seen) || arrow::is_decimal(seen))) return sampled;
     if (arrow::is_integer(id) && seen == arrow::Type::DOUBLE) return arrow::decimal256(76, 30);  // 3.0 is a whole number
     return id == arrow::Type::HALF_FLOAT ? arrow::float32() : wanted;
 }
@@ -49,20 +51,7 @@ inline bool has_large_doubles(const arrow::ArrayData& values) {
     return std::any_of(first, first + values.length, [](double each) { return std::abs(each) >= 0x1p53; });
 }
 
-/// Returns true for an integer that no double holds. JavaScript writes large doubles like integers, with 17 digits and then zeros.
-inline bool is_rounded_as_double(std::string_view number) {
-    if (number.starts_with('-')) number.remove_prefix(1);
-    if (number.size() < 16 || number.find_first_not_of("0123456789") != std::string_view::npos) return false;
-    if (number.size() > 20 && number.find_last_not_of('0') < 17) return false;
-    double nearest = 0;
-    covey::util::read_number(number, nearest);
-    std::array<char, 320> digits{};
-    return number !=
-           std::string_view(digits.data(),
-                            std::to_chars(digits.data(), digits.data() + digits.size(), nearest, std::chars_format::fixed, 0).ptr);
-}
-
-/// Returns such an integer among values that Arrow has parsed but not converted to `type`, or an empty string.
+/// Returns an integer that no double holds among values that Arrow has parsed but not converted to `type`, or an empty string.
 inline std::string rounded_integer(const std::shared_ptr<arrow::ArrayData>& parsed, const arrow::DataType& type) {
     if (type.id() == arrow::Type::DOUBLE && parsed->type->id() == arrow::Type::DICTIONARY) {
         const arrow::DictionaryArray numbers(parsed);
@@ -82,39 +71,35 @@ class json_reader final : public line_format_reader {
 public:
     /// Without a row type, every column of the source is parsed, so that a field that is not among them is noticed.
     json_reader(const split& part, const file_request& request, const arrow::Schema& all_columns, const source& from)
-        : line_format_reader(part, request), m_quoter(from) {
-        const bool has_row_type = !from.row_schema.empty();
+        : line_format_reader(part, request), m_has_row_type(!from.row_schema.empty()) {
         const schema_ptr sampled = load_schema(part.details.substr(1));
         arrow::FieldVector fields;
-        for (const auto& field : has_row_type ? request.columns->fields() : all_columns.fields()) {
+        for (const auto& field : m_has_row_type ? request.columns->fields() : all_columns.fields()) {
             const int index = find_column(*sampled, field->name());
             const auto own = index < 0 ? field : sampled->field(index);
             const bool is_taken = own->name() != field->name() && all_columns.GetFieldIndex(own->name()) >= 0;
             if (is_taken) continue;
-            fields.push_back(arrow::field(own->name(), json_parse_type(field->type(), index < 0 ? nullptr : own->type())));
+            fields.push_back(arrow::field(own->name(), json_parse_type(field->type(), index < 0 ? nullptr : settled_type(own->type()))));
             m_wanted.push_back(field->WithName(own->name()));
         }
         m_options.explicit_schema = arrow::schema(std::move(fields));
         m_options.unexpected_field_behavior =
-            has_row_type ? arrow::json::UnexpectedFieldBehavior::Ignore : arrow::json::UnexpectedFieldBehavior::Error;
+            m_has_row_type ? arrow::json::UnexpectedFieldBehavior::Ignore : arrow::json::UnexpectedFieldBehavior::Error;
     }
 
 private:
     batch decode(const std::vector<text_line>& lines) override {
         std::vector<text_line> records = json_records(lines);
-        m_quoter.apply(records);
-        json_map_rewriter rewriter;
-        rewriter.apply(m_wanted, records);
         arrow::RecordBatchVector parsed;
         auto run = records.begin();
         for (auto record = run; record != records.end(); ++record) {
             const bool is_text = arrow::util::ValidateUTF8(record->text);
             if (is_text && is_one_object(record->text)) continue;
-            parse({run, record}, parsed);
+            parse_run({run, record}, parsed);
             run = record + 1;
             reject(*record, is_text ? not_an_object(record->text) : std::string(not_utf8));
         }
-        parse({run, records.end()}, parsed);
+        parse_run({run, records.end()}, parsed);
         if (parsed.empty()) return nullptr;
         return parsed.size() == 1 ? parsed.front() : value_of(arrow::ConcatenateRecordBatches(parsed));
     }
@@ -157,6 +142,25 @@ private:
         return arrow::Status::OK();
     }
 
+    /// Most records need no change. If some do not fit, or may have lost a field to its letter case, all are rewritten.
+    void parse_run(std::span<text_line> records, arrow::RecordBatchVector& parsed) {
+        if (records.empty()) return;
+        const arrow::FieldVector& columns = m_options.explicit_schema->fields();
+        if (count_maps(columns) == 0) {
+            const arrow::Result<batch> rows = convert(records);
+            const auto has_nulls = [](const array_ptr& each) { return each->null_count() != 0; };
+            if (rows.ok() && (!m_has_row_type || std::ranges::none_of((*rows)->columns(), has_nulls))) return take(records, *rows, parsed);
+        }
+        json_rewriter rewriter({arrow::Type::STRING, m_has_row_type});
+        rewriter.apply(columns, records);
+        parse(records, parsed);
+    }
+
+    void take(std::span<const text_line> records, const batch& rows, arrow::RecordBatchVector& parsed) {
+        parsed.push_back(rows);
+        for (const text_line& record : records) keep(record);
+    }
+
     /// Finds bad records by bisection.
     void parse(std::span<const text_line> records, arrow::RecordBatchVector& parsed) {
         if (records.empty()) return;
@@ -164,8 +168,7 @@ private:
         const arrow::Status& status = rows.status();
         if (status.IsOutOfMemory()) check(status);
         if (status.ok()) {
-            parsed.push_back(*rows);
-            for (const text_line& record : records) keep(record);
+            take(records, *rows, parsed);
         } else if (records.size() == 1) {
             reject(records.front(), status.IsTypeError() ? status.message() : explain(records, status));
         } else {
@@ -245,7 +248,7 @@ private:
         return "the line cannot be read (" + message + "); correct or remove it";
     }
 
-    json_quoter m_quoter;
+    bool m_has_row_type;
     arrow::FieldVector m_wanted;  // the parsed columns, with their final types
     arrow::json::ParseOptions m_options;
 };

@@ -1,9 +1,9 @@
 // Inferring the columns of JSON Lines.
 #pragma once
 
+#include <covey/data/detail/long_numbers.hpp>
 #include <covey/data/detail/types.hpp>
-#include <covey/data/impl/io/doubts.ipp>
-#include <covey/data/impl/io/json_votes.ipp>
+#include <covey/data/impl/io/json_maps.ipp>
 #include <covey/data/impl/io/text_reader.ipp>
 
 #include <arrow/json/parser.h>
@@ -61,22 +61,47 @@ inline std::shared_ptr<arrow::Buffer> json_text(std::span<const text_line> recor
     return arrow::Buffer::FromString(std::move(text));
 }
 
-/// Returns the first type that holds all of these numbers: int64, uint64, decimal or double.
+/// Returns true for an integer that no double holds. JavaScript writes large doubles like integers, with 17 digits and then zeros.
+inline bool is_rounded_as_double(std::string_view number) {
+    if (number.starts_with('-')) number.remove_prefix(1);
+    if (number.size() < 16 || number.find_first_not_of("0123456789") != std::string_view::npos) return false;
+    if (number.size() > 20 && number.find_last_not_of('0') < 17) return false;
+    double nearest = 0;
+    covey::util::read_number(number, nearest);
+    std::array<char, 320> digits{};
+    return number !=
+           std::string_view(digits.data(),
+                            std::to_chars(digits.data(), digits.data() + digits.size(), nearest, std::chars_format::fixed, 0).ptr);
+}
+
+/// Returns the first type that holds all of these numbers: int64, uint64, decimal, double or text.
 inline type_ptr json_number_type(const arrow::DictionaryArray& numbers) {
     const auto& texts = static_cast<const arrow::StringArray&>(*numbers.dictionary());
     bool fits_signed = true;
     bool fits_unsigned = true;
+    bool fits_double = true;
+    bool are_integers = true;
     for (std::int64_t i = 0; i < numbers.length(); ++i) {
         if (numbers.IsNull(i)) continue;
         const std::string_view text = texts.GetView(numbers.GetValueIndex(i));
-        if (text.size() > 38 || text.find_first_not_of("-0123456789") != std::string_view::npos) return arrow::float64();
+        const std::string_view digits = text.substr(text.starts_with('-') ? 1 : 0);
+        const std::size_t point = digits.find_first_not_of("0123456789");
+        if (point != std::string_view::npos || text.size() > 38) are_integers = false;
+        if (point != std::string_view::npos) {
+            const bool is_plain = digits[point] == '.' && digits.size() > 16 && digits.find_first_of("eE") == std::string_view::npos;
+            if (is_plain && loses_digits_as_double(digits.substr(0, point), digits.substr(point + 1))) return mixed_type();
+            continue;
+        }
         const auto fits = [text](auto value) {
             return std::from_chars(std::to_address(text.begin()), std::to_address(text.end()), value).ec == std::errc();
         };
         fits_signed = fits_signed && fits(std::int64_t{});
         fits_unsigned = fits_unsigned && fits(std::uint64_t{});
+        fits_double = fits_double && !is_rounded_as_double(text);
     }
-    return fits_signed ? arrow::int64() : fits_unsigned ? arrow::uint64() : arrow::decimal128(38, 0);
+    if (!are_integers) return fits_double ? arrow::float64() : mixed_type();
+    if (fits_signed) return fits_double ? arrow::int64() : wide_integer_type();
+    return fits_unsigned ? arrow::uint64() : arrow::decimal128(decimal_digits_max, 0);
 }
 
 /// Returns the type of values that Arrow has parsed but not converted. Arrow's own inference would turn strings into timestamps and
@@ -95,7 +120,7 @@ inline type_ptr json_type(const arrow::Field& field, const arrow::Array& parsed,
                 fields.push_back(arrow::field(
                     member.name(), json_type(member, *arrow::MakeArray(parsed.data()->child_data[static_cast<std::size_t>(i)]))));
             }
-            return fields.size() > struct_keys_max && !is_row ? json_map_of_most(fields) : arrow::struct_(fields);
+            return fields.size() > struct_keys_max && !is_row ? json_map_of(fields) : arrow::struct_(fields);
         }
         default: return parsed.type();
     }
@@ -111,50 +136,61 @@ inline schema_ptr json_columns(std::span<const text_line> records) {
     return arrow::schema(json_type(arrow::Field("", parsed->type()), *parsed, true)->fields());
 }
 
-/// Adds columns to `columns`. Returns false if a type disagrees with an earlier one, which stays.
-inline bool merge_json_columns(const arrow::Schema& found, schema_ptr& columns) {
+/// For a record that Arrow's parser refuses, because the elements of an array differ in kind.
+inline type_ptr json_type(const nlohmann::ordered_json& value) {
+    if (value.is_null() || value.is_boolean()) return value.is_null() ? arrow::null() : arrow::boolean();
+    if (value.is_string() || value.is_number_float()) return value.is_string() ? arrow::utf8() : arrow::float64();
+    if (value.is_number()) return value.is_number_unsigned() && value > INT64_MAX ? arrow::uint64() : arrow::int64();
+    arrow::FieldVector members;
+    for (const auto& each : value.items()) members.push_back(arrow::field(each.key(), json_type(each.value())));
+    return value.is_object() ? arrow::struct_(members) : arrow::list(entry_value_type(*json_map_of(members)));
+}
+
+/// Adds columns to `columns`.
+inline void merge_json_columns(const arrow::FieldVector& found, schema_ptr& columns) {
     arrow::FieldVector fields = columns->fields();
-    bool agrees = true;
-    for (const auto& field : found.fields()) {
-        const int index = columns->GetFieldIndex(field->name());
-        if (index < 0) {
-            fields.push_back(field);
-        } else if (const type_ptr merged = merged_json_type(columns->field(index)->type(), field->type())) {
-            fields[static_cast<std::size_t>(index)] = field->WithType(merged);
+    for (const auto& field : found) {
+        if (const int index = columns->GetFieldIndex(field->name()); index >= 0) {
+            fields.begin()[index] = field->WithType(merged_json_type(columns->field(index)->type(), field->type()));
         } else {
-            agrees = false;
+            fields.push_back(field);
         }
     }
     columns = arrow::schema(std::move(fields));
-    return agrees;
 }
 
 /// The same for the columns of the records. Those that are malformed are left to the reader.
-inline bool infer_json(std::span<const text_line> records, schema_ptr& columns) {
-    if (const schema_ptr found = json_columns(records)) return merge_json_columns(*found, columns);
-    if (records.size() <= 1) return true;
-    const bool first_agrees = infer_json(records.first(records.size() / 2), columns);
-    return infer_json(records.subspan(records.size() / 2), columns) && first_agrees;
+inline void infer_json(std::span<const text_line> records, schema_ptr& columns) {
+    if (const schema_ptr found = json_columns(records)) return merge_json_columns(found->fields(), columns);
+    if (records.size() == 1) {
+        const auto record = nlohmann::ordered_json::parse(records[0].text, nullptr, false);
+        if (record.is_object()) merge_json_columns(json_type(record)->fields(), columns);
+        return;
+    }
+    infer_json(records.first(records.size() / 2), columns);
+    std::vector<text_line> rest(records.begin() + std::ssize(records) / 2, records.end());
+    json_rewriter rewriter({mixed_type()->id()});  // so that what is known to be mixed does not divide them again
+    rewriter.apply(columns->fields(), rest);
+    infer_json(rest, columns);
 }
 
 /// As infer_json, in time that is proportional to the text however many keys it has. `declared` is null, or has the only columns in use.
-inline bool infer_json_with_maps(std::span<text_line> records, const schema_ptr& declared, schema_ptr& columns) {
+inline void infer_json_with_maps(std::span<text_line> records, const schema_ptr& declared, schema_ptr& columns) {
     constexpr int sparse_columns_max = 5000;
-    json_map_rewriter rewriter;
-    bool agrees = true;
+    json_rewriter rewriter({mixed_type()->id()});
     for (std::size_t pieces = 0; !records.empty();) {
         rewriter.apply(columns->fields(), records);
-        if (!has_sparse_keys(records)) return infer_json(records, columns) && agrees;
+        if (!has_sparse_keys(records)) return infer_json(records, columns);
         // Small pieces show which objects keep gaining keys.
         const int maps = count_maps(columns->fields());
         for (bool has_new_map = false; !records.empty() && !has_new_map; has_new_map = count_maps(columns->fields()) > maps) {
             const std::size_t count = std::min(1 + pieces++ / 64, records.size());
             schema_ptr found = arrow::schema(arrow::FieldVector{});
-            agrees = infer_json(records.first(count), found) && agrees;
+            infer_json(records.first(count), found);
             records = records.subspan(count);
             arrow::FieldVector fields = found->fields();
             if (declared != nullptr) std::erase_if(fields, [&](const auto& each) { return find_column(*declared, each->name()) < 0; });
-            agrees = merge_json_columns(arrow::Schema(fields), columns) && agrees;
+            merge_json_columns(fields, columns);
             if (columns->num_fields() > std::max(sparse_columns_max, 16 * found->num_fields()) && declared == nullptr) {
                 throw data_error("the records keep having new fields, such as " + in_quotes(columns->fields().back()->name()) +
                                  ", so their names are data and not columns; put each record in a field, as `jq -c '{record: .}'` "
@@ -162,7 +198,6 @@ inline bool infer_json_with_maps(std::span<text_line> records, const schema_ptr&
             }
         }
     }
-    return agrees;
 }
 
 /// Returns a record with its long strings emptied, which has the same types.
@@ -179,90 +214,11 @@ inline std::string without_long_strings(std::string_view line) {
     return text.append(line, copied);
 }
 
-/// Turns the values of the columns and maps that the user has declared as text into JSON strings, whatever they are.
-class json_quoter {
-public:
-    explicit json_quoter(const source& from) {
-        arrow::FieldVector fields = declared_types(from)->fields();
-        std::erase_if(fields, [](const auto& field) {
-            const arrow::DataType& type = *field->type();
-            return !arrow::is_string(type.id() == arrow::Type::MAP ? entry_value_type(type)->id() : type.id());
-        });
-        m_columns = arrow::schema(std::move(fields));
-    }
-
-    /// The changed records are valid until the next call.
-    void apply(std::vector<text_line>& records) {
-        m_changed.clear();
-        if (m_columns->num_fields() == 0) return;
-        for (text_line& record : records) {
-            std::string text = quoted(record.text, false);
-            if (!text.empty()) record.text = m_changed.emplace_back(std::move(text));
-        }
-    }
-
-private:
-    /// Returns the index of a declared column, or -1. The name is as the line has it, perhaps with escapes.
-    int column_named(std::string_view name) const {
-        if (name.find('\\') == std::string_view::npos) return find_column(*m_columns, name);
-        const nlohmann::json plain = nlohmann::json::parse('"' + std::string(name) + '"', nullptr, false);
-        return plain.is_string() ? find_column(*m_columns, plain.get_ref<const std::string&>()) : -1;
-    }
-
-    /// Returns what replaces the value of a member, or an empty string.
-    std::string replacement(std::string_view name, std::string_view value, bool is_entry) const {
-        if (value.starts_with('"') || value == "null") return {};
-        const int index = is_entry ? 0 : column_named(name);
-        if (index < 0) return {};
-        if (!is_entry && m_columns->field(index)->type()->id() == arrow::Type::MAP)
-            return value.starts_with('{') ? quoted(value, true) : "";
-        return is_value(value) ? nlohmann::json(value).dump() : "";
-    }
-
-    static bool is_value(std::string_view text) {
-        return text == "NaN" || text == "Infinity" || text == "-Infinity" || nlohmann::json::accept(text);
-    }
-
-    /// Takes a record or the object of a map. Returns an empty string if nothing changes.
-    std::string quoted(std::string_view line, bool is_map) const {
-        std::string text;
-        std::size_t copied = 0;
-        std::size_t value = 0;  // where the value of the current member begins, once its colon is seen
-        std::string_view name;
-        int depth = 0;
-        for (std::size_t i = 0; i < line.size(); ++i) {
-            const char c = line[i];
-            if (c == '"') {
-                const std::size_t first = ++i;
-                for (; i < line.size() && line[i] != '"'; ++i) i += line[i] == '\\' ? 1U : 0U;
-                if (value == 0) name = line.substr(first, i - first);
-            } else if (depth == 1 && c == ':' && value == 0) {
-                value = std::min(line.find_first_not_of(" \t\r", i + 1), line.size());
-            } else if (depth == 1 && (c == ',' || c == '}') && value != 0) {
-                const std::string_view given = line.substr(value, line.find_last_not_of(" \t\r", i - 1) + 1 - value);
-                if (const std::string changed = replacement(name, given, is_map); !changed.empty()) {
-                    text.append(line, copied, value - copied) += changed;
-                    copied = value + given.size();
-                }
-                value = 0;
-            }
-            depth += c == '{' || c == '[' ? 1 : c == '}' || c == ']' ? -1 : 0;
-        }
-        if (copied != 0) text.append(line, copied);
-        return text;
-    }
-
-    schema_ptr m_columns;
-    std::deque<std::string> m_changed;
-};
-
-/// Calls `take` with the well-formed records in the first `bytes` of a split, not counting those for which it returns false.
-template <class Take>
-void visit_json_records(const source& from, const split& part, std::int64_t bytes, Take take) {
+/// Returns the columns of the records in the first `bytes` of a split, not counting those before the first column.
+inline schema_ptr infer_json_split(const source& from, const split& part, std::int64_t bytes) {
+    const schema_ptr declared = declared_types(from);
+    schema_ptr columns = arrow::schema(arrow::FieldVector{});
     line_reader reader(part);
-    json_quoter quoter(from);
-    arrow::FieldVector maps = declared_types(from)->fields();
-    std::erase_if(maps, [](const auto& field) { return field->type()->id() != arrow::Type::MAP; });
     while (bytes > 0) {
         const std::vector<text_line> lines = reader.next(std::min(bytes, json_sample_bytes));
         if (lines.empty()) break;
@@ -272,66 +228,12 @@ void visit_json_records(const source& from, const split& part, std::int64_t byte
         for (text_line& record : records) {
             if (std::ssize(record.text) > json_sample_bytes) record.text = shortened.emplace_back(without_long_strings(record.text));
         }
-        quoter.apply(records);
-        json_map_rewriter rewriter;
-        rewriter.apply(maps, records);
-        if (take(records)) bytes -= lines.back().text.end() - lines.front().text.begin() + 1;
+        json_rewriter rewriter({arrow::Type::STRING});
+        rewriter.apply(declared->fields(), records);
+        infer_json_with_maps(records, from.row_schema.empty() ? nullptr : declared, columns);
+        if (columns->num_fields() > 0) bytes -= lines.back().text.end() - lines.front().text.begin() + 1;
     }
-}
-
-/// Gives the columns whose types disagree with those of `others` the type that they have there.
-inline schema_ptr with_types_of(const arrow::Schema& columns, const arrow::Schema& others) {
-    arrow::FieldVector fields = columns.fields();
-    for (auto& field : fields) {
-        const auto other = others.GetFieldByName(field->name());
-        if (other != nullptr && merged_json_type(field->type(), other->type()) == nullptr) field = other;
-    }
-    return arrow::schema(std::move(fields));
-}
-
-/// Returns the columns of the records in the first `bytes` of a split, not counting those before the first column. Where the records
-/// disagree, it reads them again to find the majority.
-inline schema_ptr infer_json_split(const source& from, const split& part, std::int64_t bytes) {
-    const schema_ptr declared = from.row_schema.empty() ? nullptr : declared_types(from);
-    schema_ptr columns = arrow::schema(arrow::FieldVector{});
-    bool agrees = true;
-    visit_json_records(from, part, bytes, [&](std::vector<text_line>& records) {
-        agrees = infer_json_with_maps(records, declared, columns) && agrees;
-        return columns->num_fields() > 0;
-    });
-    if (agrees) return columns;
-    json_votes votes;
-    visit_json_records(from, part, bytes, [&votes](const std::vector<text_line>& records) {
-        for (const text_line& each : records) votes.add(each.text);
-        return !records.empty();
-    });
-    schema_ptr of_most = arrow::schema(arrow::FieldVector{});
-    visit_json_records(from, part, bytes, [&](std::vector<text_line>& records) {
-        const bool has_records = !records.empty();
-        std::erase_if(records, [&votes](const text_line& each) { return votes.is_outvoted(each.text); });
-        infer_json_with_maps(records, declared, of_most);
-        return has_records;
-    });
-    return with_types_of(*columns, *of_most);
-}
-
-/// Looks for numbers with too many digits at the start of a file, in the columns whose type is inferred.
-inline std::vector<column_doubt> json_doubts(const source& from, const split& whole) {
-    constexpr std::int64_t bytes = 64 << 10;
-    const schema_ptr declared = declared_types(from);
-    std::vector<column_doubt> all;
-    std::set<std::string> settled;
-    const auto look = [&](std::string_view field, std::string_view number) {
-        const std::size_t point = number.find('.');
-        if (!loses_digits_as_double(number.substr(0, point), number.substr(point + 1))) return;
-        const std::string column(field);
-        if (settled.insert(column).second && find_column(*declared, column) < 0) all.push_back(doubt_of_digits(whole.file, column, number));
-    };
-    visit_json_records(from, whole, bytes, [&look](const std::vector<text_line>& records) {
-        for (const text_line& each : records) visit_json_fractions(each.text, look);
-        return true;
-    });
-    return all;
+    return columns;
 }
 
 /// The details of each split are the line terminator and the saved schema of the sample.
@@ -341,7 +243,6 @@ inline file_layout inspect_json(const source& from, const input_file& file, std:
     split whole = layout.splits.front();
     whole.end = layout.splits.back().end;
     const schema_ptr sampled = infer_json_split(from, whole, json_sample_bytes);
-    if (from.row_schema.empty()) layout.doubts = json_doubts(from, whole);
     const std::string saved = save_schema(sampled);
     for (split& part : layout.splits) part.details += saved;
     // A declared column may first appear after the sample.
@@ -380,25 +281,16 @@ COVEY_INLINE std::string infer_json_chunk(const source& from, const split& chunk
     }
 }
 
-COVEY_INLINE std::string merge_json_chunks(const source& from, const std::vector<split>& chunks, const std::vector<std::string>& schemas) {
+COVEY_INLINE std::string merge_json_chunks(const std::vector<std::string>& schemas) {
     schema_ptr columns;
-    bool agrees = true;
     for (const std::string& saved : schemas) {
         if (columns == nullptr) {
             columns = load_schema(saved);
         } else if (!saved.empty()) {
-            agrees = io::merge_json_columns(*load_schema(saved), columns) && agrees;
+            io::merge_json_columns(load_schema(saved)->fields(), columns);
         }
     }
-    if (agrees) return save_schema(columns);
-    split whole = chunks.front();
-    whole.end = chunks.back().end;
-    const schema_ptr of_most = load_schema(infer_json_chunk(from, whole));
-    return save_schema(of_most == nullptr ? columns : io::with_types_of(*columns, *of_most));
-}
-
-COVEY_INLINE std::string correct_json_sample(const std::string& sample, const std::string& whole) {
-    return save_schema(io::with_types_of(*load_schema(sample), *load_schema(whole)));
+    return save_schema(columns);
 }
 
 COVEY_INLINE void set_json_columns(split& part, const std::string& schema) { part.details.replace(1, std::string::npos, schema); }

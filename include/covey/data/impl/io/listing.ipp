@@ -142,13 +142,18 @@ inline listing list_paths(const source& from) {
     std::map<std::string, type_ptr> recorded;  // the type that each key was written with, or null unless all files agree
     std::set<std::string> read;
     for (found_files& found : all) {
+        const std::string folder = (found.is_file ? found.named.parent() : found.named).path + "/";
+        if (&found == &all.front()) result.root = folder;
+        const auto shared = static_cast<std::size_t>(std::ranges::mismatch(result.root, folder).in1 - result.root.begin());
+        result.root.resize(std::string_view(folder).substr(0, shared).rfind('/') + 1);
+        std::erase_if(found.files, [&read](const auto& each) { return !read.insert(each.first).second; });
+        read.insert(found.named.path);
         if (from.hive_partitions) {
             add_keys(found, finder, recorded);
             drop_outer_keys(from, result.format, found);
         }
         for (auto& [path, file] : found.files) {
             if (result.format == file_format::parquet) tables.check(file);
-            if (!result.ignored.empty()) read.insert({path, found.named.path});
             result.files.push_back(std::move(file));
         }
     }

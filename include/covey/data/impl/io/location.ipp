@@ -207,6 +207,10 @@ namespace covey::data::detail {
 
 COVEY_INLINE bool is_compressed(const input_file& file) { return io::codec_of(file.path) != nullptr; }
 
+COVEY_INLINE bool is_tsv(const std::string& path) {
+    return arrow::internal::AsciiToLower(path.substr(0, io::codec_of(path) != nullptr ? path.rfind('.') : path.size())).ends_with(".tsv");
+}
+
 COVEY_INLINE std::shared_ptr<arrow::io::RandomAccessFile> open_file(const input_file& file) {
     const io::location where = io::location_of(file);
     auto opened = where.system()->OpenInputFile(where.native());

@@ -1,6 +1,6 @@
 // Where a folder keeps its manifest. Polars takes every file with contents for data, so the manifest is stored in the names of empty
 // files: _covey_manifest/GENERATION.HASH.INDEX.COUNT.PIECE. The pieces are the record, compressed with gzip, in base64url.
-// The highest generation with all its pieces counts. Earlier releases wrote the record to the file _covey_manifest.json.
+// The highest generation with all its pieces counts. Without one, the record may be the file _covey_manifest.json.
 #pragma once
 
 #include <covey/core/hash.hpp>

@@ -6,6 +6,7 @@
 namespace covey::data::detail {
 
 COVEY_INLINE void adopt_format(output_request& request) {
+    if (request.how.csv.delimiter == 0 && is_tsv(io::locate(request.path).path)) request.how.csv.delimiter = '\t';
     if (!request.append && !(request.overwrite && request.how.format == file_format::delta)) return;
     initialize_arrow();
     const io::location target = io::locate(request.path);
@@ -46,8 +47,8 @@ COVEY_INLINE std::unique_ptr<output_transaction> begin_output(const output_reque
     if (request.how.change == column_change::add && !(is_delta && request.append)) {
         io::fail(target.path, "`add_columns` needs `append` and a Delta table; leave it out");
     }
-    if (request.new_files_only && !(request.append && request.resume && !request.replaces)) {
-        io::fail(target.path, "`new_files_only` needs `append` and `resume`; set them, or leave it out");
+    if ((request.new_files_only || !request.feed.empty()) && !request.is_feed()) {
+        io::fail(target.path, "`new_files_only` and `feed` need `append` and `resume`; set both, or leave those out");
     }
     std::unique_ptr<io::destination> to = is_delta ? std::make_unique<io::delta_destination>(std::move(target), request)
                                                    : std::make_unique<io::destination>(std::move(target), single_file, request);

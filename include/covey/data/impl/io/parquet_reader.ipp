@@ -134,7 +134,7 @@ inline file_layout inspect_parquet(const input_file& file, std::int64_t split_by
     const auto reader = open_parquet_file(file);
     const std::shared_ptr<parquet::FileMetaData> footer = reader->parquet_reader()->metadata();
     footer_cache::instance().add(file, footer);
-    file_layout layout;
+    file_layout layout{.rows = footer->num_rows()};
     check(reader->GetSchema(&layout.schema), "cannot read the Parquet schema");
     std::string details;
     if (table != nullptr && has_column_mapping(*table)) {

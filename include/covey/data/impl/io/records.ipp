@@ -1,7 +1,6 @@
-// The stored formats of output: the manifest of a committed folder, and the records of a write in progress.
+// The stored formats of output: the manifest of a committed folder, ledgers, and the records of a write in progress.
 #pragma once
 
-#include <covey/data/impl/io/partition_facts.ipp>
 #include <covey/data/impl/io/partitions.ipp>
 #include <covey/util/hex.hpp>
 #include <covey/wire/json.hpp>
@@ -14,9 +13,8 @@
 
 namespace covey::data::detail::io {
 
-/// A record has the lowest version that can hold it: 2 with partition columns, 3 with the input of a partition, and 4 for an
-/// unfinished write that compares its functions when it is resumed. Keys that a reader may ignore do not count.
-inline constexpr int record_version = 4;
+/// Version 2 has added partition columns, 3 the input of a partition, 4 the code of a write, and 5 the ledger.
+inline constexpr int record_version = 5;
 inline constexpr std::string_view manifest_name = "_covey_manifest.json";
 inline constexpr std::string_view staging_name = "_covey_staging";
 inline constexpr std::string_view write_record_name = "_write.json";
@@ -31,8 +29,7 @@ struct write_identity {
     std::string schema{};  ///< saved; empty if unknown
     std::vector<std::string> partition_by{};
     code_identity code{};
-    std::string origin{};  ///< shared by the writes that extend each other
-    std::string shape{};   ///< see output_request
+    int engine = 0;
     std::map<std::uint32_t, std::string> pool_columns{};
     bool has_gaps = false;  ///< the commit lacks rows that have failed
 };
@@ -43,8 +40,7 @@ struct partition_file {
     std::string name{};  ///< below the folder; empty if the partition has no file
     std::int64_t rows = 0;
     std::int64_t bytes = 0;
-    partition_list values{};    ///< of a staged file; a committed one has them in its name
-    bool is_published = false;  ///< it is in the output, and not in the staging folder; not stored
+    partition_list values{};  ///< of a staged file; a committed one has them in its name
 };
 
 /// The files of a partition that is finished. There is at least one entry.
@@ -59,7 +55,14 @@ struct accepted_files {
 struct manifest {
     write_identity write{};
     std::vector<partition_file> files{};
-    std::vector<std::string> receipts{};  ///< see receipts.ipp
+    std::vector<std::string> receipts{};  ///< only read; see receipts.ipp
+    ledger recorded{};
+};
+
+/// A part of a Delta table's ledger.
+struct ledger_segment {
+    std::string parent{};  ///< the name of the one that it adds to, if there is one
+    ledger added{};
 };
 
 /// The state of a write that is not committed, or not cleaned up.
@@ -68,9 +71,6 @@ struct write_record {
     std::string run{};                      ///< the run that owns the staging folder
     std::vector<std::string> publishing{};  ///< on S3: files to remove if the manifest was not written
     std::vector<std::string> replaced{};    ///< on S3: files to remove if it was
-    bool is_resumable = false;
-    std::vector<std::string> receipts{};  ///< that the commit adds; not stored
-    std::set<std::string> rewritten{};    ///< see loaded_files; not stored
 };
 
 /// Writes hashes as 16 digits each.
@@ -104,8 +104,7 @@ inline nlohmann::json encode(const write_identity& write) {
     if (!write.code.program.empty()) {
         json["code"] = {{"program", write.code.program}, {"functions", write.code.functions}, {"arguments", write.code.arguments}};
     }
-    if (!write.origin.empty()) json["origin"] = write.origin;
-    if (!write.shape.empty()) json["shape"] = write.shape;
+    json["engine"] = write.engine;
     for (const auto& each : write.pool_columns)
         json["pools"].push_back({{"id", each.first}, {"schema", arrow::util::base64_encode(each.second)}});
     if (write.has_gaps) json["gaps"] = true;
@@ -119,7 +118,6 @@ inline nlohmann::json encode(const partition_file& file) {
 }
 
 inline nlohmann::json encode(const accepted_files& accepted) {
-    if (accepted.files.at(0).values.empty() && accepted.input.empty()) return encode(accepted.files[0]);
     nlohmann::json json;
     if (!accepted.input.empty()) json["input"] = accepted.input;
     if (!accepted.skipped.empty()) json["skipped"] = accepted.skipped;
@@ -128,11 +126,44 @@ inline nlohmann::json encode(const accepted_files& accepted) {
     return json;
 }
 
+/// A file is five hashes, in the order of ledger_entry.
+inline nlohmann::json encode(const file_list& list) {
+    std::array<std::string, 2> texts;
+    for (const auto& each : list.entries) {
+        const ledger_entry& entry = each.second;
+        texts.at(entry.is_unsure ? 1 : 0) += hashes_text(std::array{entry.name, entry.content, entry.place, entry.stamp, entry.head});
+    }
+    nlohmann::json json{{"files", texts[0]}, {"unsure", texts[1]}, {"tables", nlohmann::json::array()}};
+    for (const auto& [id, mark] : list.tables)
+        json["tables"].push_back({{"id", id}, {"place", mark.place}, {"version", mark.version}, {"files", mark.files}});
+    return json;
+}
+
+inline nlohmann::json encode(const ledger& recorded) {
+    nlohmann::json json{
+        {"loaded", encode(recorded.loaded)}, {"unrecorded", recorded.has_unrecorded_rows}, {"feeds", nlohmann::json::array()}};
+    for (const auto& [name, feed] : recorded.feeds) {
+        nlohmann::json& own = json["feeds"].emplace_back(encode(feed.files));
+        own.update({{"name", arrow::util::UriEscape(name)},
+                    {"plan", feed.state.plan},
+                    {"program", feed.state.program},
+                    {"functions", feed.state.functions}});
+        for (const auto& [source, saved] : feed.state.columns)
+            own["columns"].push_back({{"source", source}, {"schema", arrow::util::base64_encode(saved)}});
+        for (const row_gap& gap : feed.state.gaps)
+            own["gaps"].push_back(
+                {{"source", gap.source}, {"contents", gap.contents}, {"function", gap.function}, {"rows", hashes_text(gap.rows)}});
+    }
+    return json;
+}
+
+inline nlohmann::json encode(const ledger_segment& segment) { return {{"parent", segment.parent}, {"ledger", encode(segment.added)}}; }
+
 inline nlohmann::json encode(const manifest& committed) {
     nlohmann::json json = encode(committed.write);
     json["files"] = nlohmann::json::array();
     for (const partition_file& file : committed.files) json["files"].push_back(encode(file));
-    if (!committed.receipts.empty()) json["receipts"] = committed.receipts;
+    if (!committed.recorded.empty()) json["ledger"] = encode(committed.recorded);
     return json;
 }
 
@@ -141,7 +172,6 @@ inline nlohmann::json encode(const write_record& record) {
     json["run"] = record.run;
     json["publishing"] = record.publishing;
     json["replaced"] = record.replaced;
-    if (record.is_resumable) json["resumable"] = true;
     return json;
 }
 
@@ -177,8 +207,7 @@ inline void decode(const nlohmann::json& json, write_identity& write) {
         write.code = {code->at("program").get<std::string>(), code->at("functions").get<std::string>(),
                       code->at("arguments").get<std::string>()};
     }
-    write.origin = json.value("origin", "");
-    write.shape = json.value("shape", "");
+    write.engine = json.value("engine", 0);
     for (const nlohmann::json& pool : json.value("pools", nlohmann::json::array())) {
         std::string saved = decode_schema(pool.at("schema"));
         if (!saved.empty()) write.pool_columns[wire::from_json<std::uint32_t>(pool.at("id"))] = std::move(saved);
@@ -204,10 +233,46 @@ inline void decode(const nlohmann::json& json, accepted_files& accepted) {
     if (accepted.files.empty()) throw std::invalid_argument("it names no file");
 }
 
+inline void decode(const nlohmann::json& json, file_list& list) {
+    for (const bool is_unsure : {false, true}) {
+        const std::vector<std::uint64_t> hashes = parse_hashes(json.at(is_unsure ? "unsure" : "files").get_ref<const std::string&>());
+        for (std::size_t i = 0; i < hashes.size(); i += 5)
+            list.add({hashes[i], hashes.at(i + 1), hashes.at(i + 2), hashes.at(i + 3), hashes.at(i + 4), is_unsure});
+    }
+    for (const nlohmann::json& each : json.at("tables")) {
+        list.tables[wire::from_json<std::uint64_t>(each.at("id"))] = {wire::from_json<std::uint64_t>(each.at("place")),
+                                                                      wire::from_json<std::int64_t>(each.at("version")),
+                                                                      wire::from_json<std::int64_t>(each.at("files"))};
+    }
+}
+
+inline void decode(const nlohmann::json& json, ledger& recorded) {
+    decode(json.at("loaded"), recorded.loaded);
+    recorded.has_unrecorded_rows = json.at("unrecorded").get<bool>();
+    for (const nlohmann::json& own : json.at("feeds")) {
+        feed_record& feed = recorded.feeds[arrow::util::UriUnescape(own.at("name").get<std::string>())];
+        decode(own, feed.files);
+        feed.state = {wire::from_json<std::uint64_t>(own.at("plan")), own.at("program").get<std::string>(),
+                      own.at("functions").get<std::string>()};
+        for (const nlohmann::json& each : own.value("columns", nlohmann::json::array()))
+            feed.state.columns[wire::from_json<std::size_t>(each.at("source"))] = decode_schema(each.at("schema"));
+        for (const nlohmann::json& gap : own.value("gaps", nlohmann::json::array())) {
+            feed.state.gaps.push_back({wire::from_json<std::size_t>(gap.at("source")), gap.at("contents").get<std::set<std::uint64_t>>(),
+                                       wire::from_json<std::size_t>(gap.at("function")), parse_hashes(gap.at("rows").get<std::string>())});
+        }
+    }
+}
+
+inline void decode(const nlohmann::json& json, ledger_segment& segment) {
+    segment.parent = decode_name(json.at("parent"));
+    decode(json.at("ledger"), segment.added);
+}
+
 inline void decode(const nlohmann::json& json, manifest& committed) {
     decode(json, committed.write);
     for (const nlohmann::json& file : json.at("files")) decode(file, committed.files.emplace_back());
     committed.receipts = json.value("receipts", std::vector<std::string>());
+    if (json.contains("ledger")) decode(json.at("ledger"), committed.recorded);
 }
 
 inline void decode(const nlohmann::json& json, write_record& record) {
@@ -220,10 +285,7 @@ inline void decode(const nlohmann::json& json, write_record& record) {
 template <class Record>
 std::string record_text(const Record& record) {
     nlohmann::json json = encode(record);
-    json["version"] = json.contains("resumable")                                ? 4
-                      : json.contains("input")                                  ? 3
-                      : json.contains("partition_by") || json.contains("parts") ? 2
-                                                                                : 1;
+    json["version"] = record_version;
     return json.dump(1, ' ', false, nlohmann::json::error_handler_t::replace) + "\n";
 }
 

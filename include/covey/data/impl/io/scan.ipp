@@ -71,8 +71,9 @@ public:
           m_skipped(from.on_bad_input == bad_input::skip ? request.skipped : nullptr) {
         try {
             // A row type may refuse a null in a row that a test would hide.
-            const file_request wanted{plan_columns(from, request), m_batch_bytes, m_skipped,
-                                      from.row_schema.empty() ? request.tests : nullptr};
+            file_request wanted{plan_columns(from, request), m_batch_bytes, m_skipped, from.row_schema.empty() ? request.tests : nullptr};
+            const bool wants_index = part.index && find_column(*wanted.columns, part.index->name) >= 0;
+            if (wants_index) wanted = {wanted.columns, m_batch_bytes};
             switch (format) {
                 case file_format::parquet: m_reader = std::make_unique<parquet_reader>(part, wanted); break;
                 case file_format::csv: m_reader = open_csv(from, part, wanted); break;
@@ -84,6 +85,7 @@ public:
                 case file_format::tar: m_reader = open_tar(part, wanted); break;
                 default: throw std::invalid_argument("the split has no file format");
             }
+            if (wants_index) m_reader = std::make_unique<indexed_reader>(std::move(m_reader), *part.index, part.first_row);
         } catch (const std::exception& error) {
             give_up(error);
         }
