@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from client_support import SERVER, check_all_or_none, failure_of, fetch, put, shell, writer
-from harness import MAX_WAIT_S, PEERD, Process, client, need_state_directories, peerd, run_case, until, wait_for_app, wait_for_job
+from harness import MAX_WAIT_S, PEERD, Process, client, peerd, run_case, until, wait_for_app, wait_for_job
 
 
 def start(name="one", *options, address="127.0.0.1:0", shares_storage=True):

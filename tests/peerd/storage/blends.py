@@ -7,7 +7,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from harness import PEERD, client, need_state_directories, peerd, run_case
+from harness import PEERD, client, peerd, run_case
 from storage.disk import PYTHON
 from storage.manage import fetch, listing, put, shell, start
 from storage.state import said

@@ -8,7 +8,7 @@ import threading
 import urllib.request
 from pathlib import Path
 
-from harness import PEERD, need_state_directories, peerd, run_case, until
+from harness import PEERD, peerd, run_case, until
 from storage.disk import PYTHON
 from storage.manage import fetch, listing, put, start
 

@@ -16,7 +16,7 @@ import sys
 import time
 from pathlib import Path
 
-from harness import PEERD, Process, client, control, need_state_directories, peerd, run_case, until
+from harness import PEERD, Process, client, control, peerd, run_case, until
 from storage.disk import PYTHON, start_unprivileged
 from storage.handover import OPENER, url_of_app
 from storage.manage import listing, put, start

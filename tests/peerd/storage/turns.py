@@ -7,7 +7,7 @@ import sys
 import threading
 from pathlib import Path
 
-from harness import PEERD, Process, need_state_directories, peerd, run_case, until
+from harness import PEERD, Process, peerd, run_case, until
 from shared_cluster import Cluster
 from storage.disk import PYTHON, start_unprivileged
 from storage.handover import OPENER
