@@ -127,7 +127,7 @@ def lost_batch(returns="stalled"):
         workers["b"].child.send_signal(signal.SIGCONT)
     else:
         workers["b"] = start("b", "--worker", lease="5")
-        workers["b"].expect("(have run again without them)")
+        workers["b"].expect("(has gone on without them)")
     [kept] = until(lambda: listing("volume", "kept"))
     assert fetch("v") == {"result": b"whole\n"}
     peerd("volume", "kept", kept["id"], "kept")

@@ -30,7 +30,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
         while self.path == "/events":
             self.wfile.write(b": open\\n\\n")
             time.sleep(0.2)
-        if self.path != "/":
+        if self.path != "/" and not self.path.startswith("/covey/"):
             db.execute("insert into t values(?)", [self.path[1:]])
         self.wfile.write(" ".join(row[0] for row in db.execute("select text from t")).encode())
 signal.signal(signal.SIGTERM, lambda *_: ("STAYS_OPEN" in os.environ or db.close(), os._exit(0)))

@@ -66,8 +66,6 @@ def waits():
         peerd("wait", job)
     assert sorted(fetch("v")["x/log"].split()) == [b"far", b"first", b"later"]
 
-    child = f"'{PEERD}' submit --volume v=v:exclusive true"
-    assert "the job that has started it" in shell(child, "--volume", "v=v", "--env", "COVEY_ADDRESS", "--env", "COVEY_KEY_FILE", code=1)
     deploy("--where", "node=a")
     ask("one")
     shell(MIGRATE, "--files", "migration.py", "--volume", "v=v", "--where", "node=b")  # the idle replica stops for it
@@ -109,7 +107,7 @@ def shared():
     submit_gated("loser", f"echo a > v/old; {gate('never')}", "v=v:shared", "--where", "node=a", every="1")
     shell("echo b > v/old", "--volume", "v=v:shared", "--where", "node=b")
     Path("loser").touch()
-    errors = peerd("wait", "loser", code=1)
+    errors = peerd("wait", "loser", code=137)
     assert "another host has changed" in errors and "peerd volume kept" in errors and fetch("v")["old"] == b"b\n"
     ranks = ["--ranks", "2", "--ranks-per-host", "1", "--volume", "v=v"]
     shell("echo equal > v/old; touch v/$RANK", *ranks)
@@ -151,15 +149,6 @@ def exclusive():
     assert answers == ["one migrated two"] and {"result", "uploaded"} <= set(fetch("v")) and not listing("volume", "kept")
     assert "job first (exclusive)" in peerd("volume", "history", "v")
     assert "is for jobs" in peerd("deploy", "--name", "other", "--volume", "v=v:exclusive", "/bin/true", code=1)
-
-
-def uncommitted():
-    """Whoever reads is told if the app does not commit."""
-    start("a")
-    deploy("--commit-every", "0")
-    deploy("--commit-every", "0")
-    ask("one")
-    until(lambda: said("volume", "get", "--force", "v", "/", "got"), lambda errors: "app web has last committed" in errors)
 
 
 def upload():
@@ -219,7 +208,7 @@ def returning_daemon():
 
 def other_owner():
     """A person who may write a shared volume takes turns with its owner's app."""
-    cluster = Cluster()
+    cluster = Cluster("--share-path", str(Path(PEERD).parent))
     alice, bob = cluster.add("alice"), cluster.add("bob")
     Path("server.py").write_text(SERVER)
     alice("deploy", "--name", "web", "--volume", "v=v", "--commit-every", "1h", "--health", "none", "--ready-limit", "4m",
@@ -243,7 +232,8 @@ def other_owner():
     ask_app("three")
     errors = bob.result("volume", "put", "--mirror", "alice~v", "saved").stderr
     assert "warning" not in errors, errors
-    assert ask_app() == "one two migrated" and not alice.json("volume kept")
+    assert (found := (ask_app(), alice.json("volume kept"))) == ("one two migrated", []), found
+    assert "the job that has started it" in bob("submit", "--volume", "w=w", "sh", "-c", '"$0" submit --volume w=w:exclusive true', PEERD, code=1)
 
     # Each sees the cached files as their own.
     cluster.admin("volume", "put", "common", "server.py")

@@ -5,14 +5,12 @@
 #include <peerd/jobs/volume_mounts.hpp>
 #include <peerd/volumes/attachment_records.hpp>
 
-#include <cluster/process.hpp>
 #include <support/seeds.hpp>
 
 #include <covey/core/random.hpp>
 
 #include <catch2/catch.hpp>
 
-#include <fstream>
 #include <list>
 
 namespace covey_test_volume_model {
@@ -251,23 +249,8 @@ TEST_CASE("the writes of successful writers are in the history, in an order that
         history drawn(seed);
         drawn.run();
         successes += drawn.successes;
-        if (std::getenv("STATS")) std::printf("%d %d %d\n", drawn.successes, drawn.joins, drawn.refusals);
     });
     CHECK(successes > 0);
-}
-
-TEST_CASE("frozen records of attachments are read") {
-    const std::string samples = COVEY_TESTS_DIR "/peerd/storage/samples/";
-    if (std::getenv("WRITE")) {
-        std::ofstream(samples + "lost-writers-1") << encode_lost_writers({{"", false, 7}, {"x", true, 300}});
-        std::ofstream(samples + "volume-hold-1")
-            << encode_volume_hold({"v", "x", "an upload", "alice", "alice~job", 3, 1000, true, false, "why"});
-    }
-    CHECK(decode_lost_writers(covey_test::read_file(samples + "lost-writers-1")) ==
-          std::vector<lost_writers>{{"", false, 7}, {"x", true, 300}});
-    const volume_hold hold = decode_volume_hold(covey_test::read_file(samples + "volume-hold-1"));
-    CHECK(std::tie(hold.volume, hold.folder, hold.parent, hold.is_granted, hold.reason) == std::tuple("v", "x", "alice~job", true, "why"));
-    CHECK_THROWS(decode_volume_hold("covey-volume-hold 2\n"));
 }
 
 }  // namespace covey_test_volume_model

@@ -41,9 +41,10 @@ def versions():
     assert peerd("volume", "get", "v@3", "text", "-") == "3" and peerd("volume", "list", "v@1") == "text\n"
     assert shell("cat old/text new/text", "--volume", "v@2=old:ro", "--volume", "v=new") == "25\n"
     for command, cause in ((["volume", "get", "v@9"], "the latest is 5"), (["volume", "put", "v@3", "key"], "cannot be changed"),
-                           (["volume", "remove", "v@3"], "prune"), (["submit", "--volume", "v@9=v:ro", "true"], "the latest is 5"),
-                           (["submit", "--volume", "v=a", "--volume", "v=b", "true"], "given twice")):
+                           (["volume", "remove", "v@3"], "prune"), (["submit", "--volume", "v@9=v:ro", "true"], "the latest is 5")):
         assert cause in peerd(*command, code=1)
+    assert "given twice" in shell("true", "--volume", "v=a", "--volume", "v=b", code=2)
+    assert '"not_found"' in peerd("volume", "list", "--json", "v@9", code=1)
     put("plain@1", {"f": b"a name of its own"})
     put("plain", {"f": b"other"})
     assert fetch("plain@1") == {"f": b"a name of its own"}

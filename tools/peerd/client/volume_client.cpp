@@ -33,6 +33,11 @@ named_volume find_named_volume(observer& looking, const std::string& text, const
     const std::optional<volumes::versioned_name> versioned = whole.exists() ? std::nullopt : volumes::split_version(text);
     if (!versioned) return whole;
     named_volume base = open(versioned->name, versioned->version);
+    if (base.exists() && versioned->version > base.store.value().version())
+        throw_failure(failure_code::not_found,
+                      "there is no version " + std::to_string(versioned->version) + " of the volume " + printable(base.name) +
+                          "; the latest is " + std::to_string(base.store.value().version()),
+                      "`peerd volume history` lists them");
     return std::move(base.exists() ? base : whole);
 }
 
