@@ -94,7 +94,7 @@ TEST_CASE("a command that fails costs its trial, and one that cannot start costs
     const auto what =
         shell("case {trial} in 0) echo loss=1; echo broken >&2; exit 3;; 1) echo los=1;; 2) echo loss=1;; *) echo it 1 loss=nan;; esac");
     const tune::results found = on.run({.trials = 4}, what.step("it"));
-    CHECK_THAT(found.trials().at(0).error, Contains("exit code 3") && Contains("broken") && Contains("trial-0.log"));
+    CHECK_THAT(found.trials().at(0).error, Contains("exit code 3") && Contains("broken") && Contains("trial-0.2.log"));
     CHECK_THAT(found.trials().at(1).error, Contains("no number after \"loss\""));
     CHECK_THAT(found.trials().at(2).error, Contains("no step after \"it\""));
     CHECK_THAT(found.trials().at(3).error, Contains("NaN"));
