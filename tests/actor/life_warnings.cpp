@@ -60,10 +60,10 @@ TEST_CASE("an option that cannot have an effect is refused", "[actor]") {
     CHECK_THROWS_WITH(self.run(unnamed.call_with<&poller::take>(on(self.id()))), Contains("remove `target`"));
 }
 
-TEST_CASE("labels hold for the members of a mesh, and beside a target", "[actor]") {
+TEST_CASE("labels hold for the members of a mesh, and resources beside a target", "[actor]") {
     covey_test_call::group peers(1);
     CHECK_THROWS_WITH(peers[0].run(spawn_mesh<uploader>({.where = "zone=north"}, 2)), Contains("zone"));
-    CHECK_THROWS_WITH(peers[0].run(spawn_actor<uploader>(on(peers.id(0), {.where = "zone=north"}))), Contains("zone"));
+    CHECK_THROWS_WITH(peers[0].run(spawn_actor<uploader>(on(peers.id(0), {.resources = "tape=1"}))), Contains("tape"));
 }
 
 }  // namespace covey_test_actor_warnings
