@@ -120,6 +120,26 @@ task<void> use_from(peer_id caller, actor<journal> target, std::uint64_t seed) {
     }
 }
 
+/// A function that is retried by default, unless it has changed an actor.
+task<void> append_and_linger(actor<journal> target, int entry) {
+    const call_options limited{.deadline = 10s};
+    const reply before = seen.latest;
+    const reply got = co_await target.call_with<&journal::append>(limited, entry);
+    seen.add(before, entry, got);
+    co_await schedule_after(3s);
+}
+
+task<void> use_through_functions(actor<journal> target) {
+    for (int call = 0; call < 10; ++call) {
+        const int entry = ++seen.last_entry;
+        try {
+            co_await remote(fn<append_and_linger>, target, entry);
+        } catch (const std::exception&) {
+            co_return;  // it may have taken effect, once
+        }
+    }
+}
+
 task<actor<journal>> draw_actor(random_source* random, std::vector<peer_id> ids) {
     const std::uint64_t kind = random->below(9);
     const std::string name = kind < 3 ? "" : "journal";
@@ -176,6 +196,7 @@ task<void> check_drawn_actor(peer* self, bool is_graceful) {
     std::vector<task<void>> callers;
     callers.push_back(use_actor(made, random.next()));
     for (int i = 0; i < 2; ++i) callers.push_back(use_from(ids[random.below(ids.size())], made, random.next()));
+    for (int i = 0; i < 2; ++i) callers.push_back(use_through_functions(made));
     co_await when_all(std::move(callers));
     if (!seen.fault.empty()) throw std::logic_error(seen.fault + ": " + seen.options);
     if (!is_graceful || (!seen.outlives_peer && made.where() != self->id())) co_return;
