@@ -33,8 +33,8 @@ hello sample() {
 TEST_CASE("a flag of a hello that means nothing is ignored", "[net][hello]") {
     byte_buffer out;
     encode(sample(), out);
-    const std::size_t flags_at = out.size() - 1 - 4 - 4 - 8;
-    CHECK(out.data()[flags_at] == std::byte{7});
+    const std::size_t flags_at = out.size() - 1 - 4 - 4 - 8 - 2;
+    CHECK(out.data()[flags_at] == std::byte{16 + 7});
     out.data()[flags_at] |= std::byte{8};
     CHECK(net::decode_hello(out) == sample());
 }
