@@ -5,7 +5,7 @@
 
 /// The version of these headers, as numbers and as text. @{
 #define COVEY_VERSION_MAJOR 0
-#define COVEY_VERSION_MINOR 6
+#define COVEY_VERSION_MINOR 7
 #define COVEY_VERSION_PATCH 0
 #define COVEY_VERSION "0.7.0"
 /// @}
