@@ -91,7 +91,7 @@ public:
         co_await poll_until(&job_end::is_quiet, is_aborted ? std::min(m_limit, moment) : m_limit, !is_aborted);
         m_step.discards = !m_last.is_quiet();
         if (m_step.discards) co_await poll_until(&job_end::has_no_messages, std::min(m_limit, moment) / 4);
-        co_await stop_actors();
+        co_await stop_actors(is_aborted ? std::min(m_limit, moment) / 2 : m_limit / 5);
         m_step.is_last = true;
         m_step.stop_class.clear();
         shutdown_report settled = m_last;  // background tasks may still start work, for which the job does not wait
@@ -119,10 +119,11 @@ private:
 
     time_point now() const { return m_calls->env().now(); }
 
-    task<void> stop_actors() {
+    /// The actors stop one at a time for `single_time`.
+    task<void> stop_actors(duration single_time) {
         const condition is_settled = m_step.discards ? &job_end::has_no_stops : &job_end::is_quiet;
         const duration limit = m_step.discards ? m_limit / 2 : m_limit;
-        const time_point end_of_single_stops = after(now(), m_limit / 5);
+        const time_point end_of_single_stops = after(now(), single_time);
         m_progress_time = now();
         while (m_last.unstopped != 0 && now() < after(m_progress_time, limit)) {
             m_step.stop_since = now() < end_of_single_stops ? m_last.newest_time : 0;

@@ -213,10 +213,12 @@ COVEY_INLINE void named_actor::set_keepers(call_service& calls, const keeper_cho
         for (const located_peer& each : chosen.keepers) m_keepers[each.id].host = each.host;
         m_host = chosen.host;
         if (m_record->keepers != all || m_record->main != chosen.main) {
-            change([&](name_record& r) {
-                r.keepers = all;
-                r.main = chosen.main;
-            });
+            auto next = std::make_shared<name_record>(*m_record);
+            // A successor asks the main peer alone, so the keepers that stay need not hear who the others are.
+            if (!chosen.main || next->main != chosen.main) ++next->version;
+            next->keepers = all;
+            next->main = chosen.main;
+            m_record = std::move(next);
         }
         tell_keepers(calls);
         refresh_voters(calls);

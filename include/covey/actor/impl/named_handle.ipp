@@ -190,7 +190,9 @@ COVEY_INLINE task<call_options> named_call::next() {
             if (now >= m_limit)
                 throw error(errc::actor_lost, concat({"the actor \"", m_to->name(), "\" cannot be reached at its registered peer"}),
                             m_asked);
-            co_await schedule_after(retry_pause(std::min(m_failures, 4), calls.env().random()));
+            // After the loss of a peer, each of its actors fails one call, although most of them have long restarted.
+            if (m_failures > 1 || !calls.has_gone(m_asked))
+                co_await schedule_after(retry_pause(std::min(m_failures, 4), calls.env().random()));
         }
         if (m_crashes.is_suspect()) {
             // One at a time, so that the next crash identifies its cause. The wait is bounded because an earlier call may wait for this one.

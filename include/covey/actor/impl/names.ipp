@@ -135,6 +135,8 @@ COVEY_INLINE void names::see_members(call_service& calls) {
     if (view->number == m_view.load(std::memory_order_relaxed) && main.value == m_seen_main.load(std::memory_order_relaxed)) return;
     std::vector<peer_id> all = calls.in_reach();
     std::sort(all.begin(), all.end());
+    const bool sees_main = std::ranges::binary_search(all, main);
+    if (main && !sees_main && !m_job->is_missing(main)) return;  // whether it has left or is cut off is about to be known
     std::vector<peer_id> may_keep = calls.for_everything();
     for (const member& m : view->members) {
         if (m.role() == member_role::main && call_service::is_in_reach(m, {})) may_keep.push_back(m.id());  // also an isolated one
@@ -161,7 +163,6 @@ COVEY_INLINE void names::see_members(call_service& calls) {
     if (m_unsure_until > now()) missed = std::max(missed, m_missed);
     std::vector<located_peer> staying = candidates;
     leaving->remove_from(staying);
-    const bool sees_main = std::ranges::binary_search(all, main);
     if (sees_main && std::ranges::find(staying, main, &located_peer::id) == staying.end()) main = {};
     if (!staying.empty()) candidates = std::move(staying);
     m_keeper.see(all, candidates, now());

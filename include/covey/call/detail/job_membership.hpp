@@ -40,6 +40,13 @@ public:
         return has_one ? m_mains.begin()->first : peer_id{};
     }
 
+    /// Returns true if that main peer was last declared dead.
+    bool is_missing(peer_id main) const {
+        const std::lock_guard lock(m_mutex);
+        const auto known = m_mains.find(main);
+        return known != m_mains.end() && !known->second;
+    }
+
     /// Returns true if this peer is about to leave with its job, and so must restart nothing.
     bool has_ended() const {
         const std::lock_guard lock(m_mutex);
