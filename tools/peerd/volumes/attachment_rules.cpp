@@ -141,9 +141,13 @@ private:
         return true;
     }
 
-    /// A running writer may be waiting for its descendants, and for the services that will give way anyway.
+    /// A running writer may be waiting for its descendants, and for the services that will give way anyway. A service does not become idle
+    /// until its trial has ended.
     std::optional<rival> find_earlier_waiter() const {
-        if (std::ranges::any_of(m_all, [this](const claimant& each) { return is_ancestor(each); })) return std::nullopt;
+        const auto needs_it = [this](const claimant& each) {
+            return is_ancestor(each) || (m_next.is_on_trial && each.is_running && is_fellow(each) && each.build != m_next.build);
+        };
+        if (std::ranges::any_of(m_all, needs_it)) return std::nullopt;
         for (const claimant& each : m_all) {
             if (each.is_running || each.waiting_since.value_or(UINT64_MAX) >= m_next.waiting_since.value_or(UINT64_MAX)) continue;
             const rival found = compare_with(each);
