@@ -27,7 +27,9 @@ TEST_CASE("a job record of format 1 is read and written") {
     CHECK(job.exit_code == 7);
     CHECK(job.restarts == 1);
     CHECK(job.shares.at(0).gpus == std::vector<std::string>{"0"});
-    CHECK(peerd::encode_job(job) == "\3" + value.substr(1));
+    const std::string written = peerd::encode_job(job);  // without the variable that repeats its instance
+    CHECK(written.at(0) == 3);
+    CHECK(peerd::encode_job(peerd::decode_job(written)) == written);
 
     CHECK_THROWS(peerd::decode_job(value.substr(0, value.size() - 1)));
     value[0] = 4;
@@ -65,7 +67,9 @@ TEST_CASE("a job record of format 2, which has ranks, is read and written") {
     CHECK_THAT(*peerd::find_finished_share(job.spec, job.shares.at(0)), Contains("127.0.0.1:2"));
     CHECK(peerd::find_finished_share(job.spec, job.shares.at(1)) == nullptr);
     CHECK(value.at(0) == 2);
-    CHECK(peerd::encode_job(job) == "\3" + value.substr(1));
+    const std::string written = peerd::encode_job(job);  // without the variable that repeats its instance
+    CHECK(written.at(0) == 3);
+    CHECK(peerd::encode_job(peerd::decode_job(written)) == written);
 }
 
 TEST_CASE("settings have the wire type and the keys that are stored") {

@@ -66,7 +66,6 @@ def versions():
     assert "without" not in deploy("--keep-options", "--volume", "v=v:ro")
 
     shell("echo 1 | tee w/one > w/two", "--volume", "w=w")
-    peerd("volume", "prune", "w")
     Path("backup").mkdir()
     Path("backup/one").write_text("0")
     assert "--mirror" in said("volume", "put", "w", "backup")

@@ -64,7 +64,7 @@ class History:
 
     def roll(self):
         options = ["--max", str(self.dice.choice([1, 2])), "--env", "BUILD=" + next(self.words), "--commit-every", "1", "--health", "none"]
-        subprocess.run([PEERD, "deploy", "--name", "web", "--volume", self.volume + "=v", *options, PYTHON, "server.py"], capture_output=True, check=False)
+        subprocess.run([PEERD, "deploy", "--name", "web", "--volume", self.volume + "=v", *options, PYTHON, "server.py"], capture_output=True, timeout=240, check=False)
 
     def kill(self):
         name = self.dice.choice("bc")

@@ -140,7 +140,7 @@ def retention():
 def killed():
     """A daemon that returns commits what its jobs had written, in an overlay or not, unless another has written there."""
     start("a", "--no-jobs")
-    worker = start("b", "--worker")
+    worker = start("b", "--worker", lease="5")
     for name in ("old", "taken"):
         put(name, {"folder/same": b"1", "other/f": b"1", "gone": b"1", "changed": b"1"})
     edit = "cd v; mv folder moved; rm gone; echo 2 >> changed; ln -s $PWD/changed link; cd ..; mv v/other w;"
@@ -165,7 +165,7 @@ def killed():
 def together():
     """A host is lost for good between the two parts of a commit."""
     start("a", "--no-jobs")
-    worker = start("b", "--worker")
+    worker = start("b", "--worker", lease="5")
     for name in "vw":
         put(name, {"step": b"0"})
     shell(f"echo ready; {gate('go')}; echo 1 | tee w/step > v/step; {gate('never')}", "-d", "--requeues", "0", "--id", "job",

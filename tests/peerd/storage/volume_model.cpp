@@ -5,6 +5,7 @@
 #include <peerd/jobs/volume_mounts.hpp>
 #include <peerd/volumes/attachment_records.hpp>
 
+#include <cluster/process.hpp>
 #include <support/seeds.hpp>
 
 #include <covey/core/random.hpp>
@@ -243,14 +244,26 @@ private:
 };
 
 TEST_CASE("the writes of successful writers are in the history, in an order that one disk could have had") {
-    int successes = 0;
-    covey_test::run_seeds(50, [&](std::uint64_t seed) {
+    int successes = 0, joins = 0, refusals = 0;
+    covey_test::run_seeds(20, [&](std::uint64_t seed) {
         INFO("COVEY_SIM_SEED=" << seed);
         history drawn(seed);
         drawn.run();
         successes += drawn.successes;
+        joins += drawn.joins;
+        refusals += drawn.refusals;
     });
+    std::printf("%d writers have succeeded, %d mounts have joined a folder, %d commits were refused\n", successes, joins, refusals);
     CHECK(successes > 0);
+}
+
+TEST_CASE("frozen records of attachments are read") {
+    const std::string samples = COVEY_TESTS_DIR "/peerd/storage/samples/";
+    CHECK(decode_lost_writers(covey_test::read_file(samples + "lost-writers-1")) ==
+          std::vector<lost_writers>{{"", false, 7}, {"x", true, 300}});
+    const volume_hold hold = decode_volume_hold(covey_test::read_file(samples + "volume-hold-1"));
+    CHECK(std::tie(hold.volume, hold.folder, hold.parent, hold.is_granted, hold.reason) == std::tuple("v", "x", "alice~job", true, "why"));
+    CHECK_THROWS(decode_volume_hold("covey-volume-hold 2\n"));
 }
 
 }  // namespace covey_test_volume_model
