@@ -24,7 +24,7 @@ def test_functions_commit_and_reload_in_place_and_an_outcome_includes_its_files(
 
         if __name__ == "__main__":
             import pytest
-            with pytest.raises(covey.CommitError, match="its files are kept"), app.run():
+            with pytest.raises(covey.CommitError, match="the files of vol are kept"), app.run():
                 pid, _ = act.call("a", "commit")
                 assert volume.read("a") == b"a"
                 act.spawn("b").result()

@@ -27,7 +27,7 @@ def store(name, closes=True):
 def test_a_commit_keeps_the_replica_and_reports_what_is_lost():
     text = """
 import pytest
-with pytest.raises(covey.CommitError, match="its files are kept"), app.run():
+with pytest.raises(covey.CommitError, match="the files of vol are kept"), app.run():
     pid = store.call("a")
     store.commit()
     assert covey.Volume("vol").read("a") == b"a" and store.call("buffered", closes=False) == pid
@@ -72,7 +72,7 @@ def ask(self, name, request, asks_all=False, real=Cluster.ask_about_function):
         raise covey.Error("it is gone", "unreachable")
     return real(self, name, request, asks_all)
 
-with pytest.raises(covey.CommitError, match="its files are kept"), mock.patch.object(Cluster, "ask_about_function", ask):
+with pytest.raises(covey.CommitError, match="the files of vol are kept"), mock.patch.object(Cluster, "ask_about_function", ask):
     with app.run(isolated=True):
         store.spawn("a").result()
         [chunks] = pathlib.Path().glob("state/**/volumes/vol/chunks")
