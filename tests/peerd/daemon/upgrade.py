@@ -202,6 +202,8 @@ def upgrade():
     cluster.check_refuses(PEERD)
     before = inventory(OLD)
     assert all(before.values()), before
+    changes = peerd("volume", "check-upgrade", "one")
+    assert "app notes gets the latest version of the volume notes" in changes and "echo" not in changes, changes
     request(OLD, "notes", "/add/last")  # just before the daemons stop
 
     cluster.upgrade()
