@@ -7,7 +7,7 @@ import sys
 import urllib.request
 from pathlib import Path
 
-from harness import client, control, peerd, until, wait_for_job
+from harness import client, control, until
 
 SERVER = f"exec {shlex.quote(sys.executable)} -m http.server --bind 127.0.0.1 $PORT"
 
