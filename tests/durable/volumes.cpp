@@ -55,8 +55,7 @@ struct scene {
         const auto state = local_change::source_state::copied;
         const file_entry entry{entry_kind::file, 0644, file_time{}};
         local_changes changes{{name, {entry, folder.write("source-" + std::to_string(++sources), text), text.size(), state}}};
-        auto upload = std::make_unique<volume_upload>(
-            writer, std::move(changes), [](const std::string&) { return nullptr; }, progress);
+        auto upload = std::make_unique<volume_upload>(writer, std::move(changes), [](const std::string&) { return nullptr; }, progress);
         sync_wait(upload->stage());
         return upload;
     }

@@ -27,8 +27,7 @@ struct scene {
         const file_entry entry{entry_kind::file, 0644, file_time{++commits, 0}};
         const local_changes changes{{"db", {entry, folder.write("source", text), text.size(), local_change::source_state::copied}}};
         transfer_progress progress;
-        volume_upload upload(
-            volume, changes, [](const std::string&) { return nullptr; }, progress);
+        volume_upload upload(volume, changes, [](const std::string&) { return nullptr; }, progress);
         sync_wait(upload.stage());
         sync_wait(upload.publish());
         return progress.stored();

@@ -26,7 +26,7 @@ std::function<void(const std::string&)> progress_printer(const char* verb) {
 
 /// Follows a link.
 volumes::local_change change_for(const std::string& source) {
-    struct stat status {};
+    struct stat status{};
     if (stat(source.c_str(), &status) != 0) volumes::throw_file_error("read", source);
     if (!S_ISREG(status.st_mode) && !S_ISDIR(status.st_mode))
         throw_failure(failure_code::bad_argument, "cannot store " + printable(source) + ": it is not a file, a folder or a link");
@@ -224,8 +224,7 @@ public:
             is_first && m_is_folder && m_path.empty() && (top.entry.value().mode & 055) != 055)
             changes[""] = top;
         volumes::transfer_progress progress(progress_printer("stored"));
-        volumes::volume_upload upload(
-            volume(), std::move(changes), [](const std::string&) { return nullptr; }, progress);
+        volumes::volume_upload upload(volume(), std::move(changes), [](const std::string&) { return nullptr; }, progress);
         for (int attempt = 1;; ++attempt) {
             m_client.self().run(upload.stage());
             require_unchanged();

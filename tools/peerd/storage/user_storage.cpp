@@ -38,7 +38,7 @@ public:
         return write_untrusted(m_folder.get(), key, head, body, mode);
     }
     std::optional<covey::storage::bytes> read(const std::string& key) override {
-        struct stat info {};
+        struct stat info{};
         const descriptor file = open_file(key, info);
         if (!file) return std::nullopt;
         if (info.st_size > m_max_bytes)
@@ -49,7 +49,7 @@ public:
         return value;
     }
     bool exists(const std::string& key) override {
-        struct stat info {};
+        struct stat info{};
         return static_cast<bool>(open_file(key, info));
     }
     std::vector<std::string> list(const std::string& prefix) override {
@@ -128,7 +128,7 @@ remote_storage::reply apply_to_user_journals(own_storage& storage, remote_storag
 std::shared_ptr<covey::storage::backend> open_user_folder(const own_storage& storage, const std::string& user, std::size_t max_bytes) {
     check_user_name(user);
     const std::string path = storage.location() + "/users/" + user;
-    struct stat info {};
+    struct stat info{};
     if (!storage.exists() || !storage.is_directory() || ::stat(path.c_str(), &info) != 0) return nullptr;
     return std::make_shared<untrusted_folder>(path, static_cast<off_t>(max_bytes), std::optional<uid_t>(info.st_uid));
 }

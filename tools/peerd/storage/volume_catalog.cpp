@@ -216,13 +216,6 @@ covey::task<storage_site> locate_volume(std::string name, bool creates) {
     throw covey::error(covey::errc::unreachable, "the record store did not confirm the volume " + name + "; try again");
 }
 
-covey::task<std::vector<std::string>> find_running_users(std::string name) {
-    const std::vector<storage_site> sites = co_await ask_all_sites(std::move(name));
-    std::vector<std::string> users;
-    for (const storage_site& each : sites) users.insert(users.end(), each.users.begin(), each.users.end());
-    co_return users;
-}
-
 covey::task<std::vector<storage_site>> survey_storage(covey::context& ctx) {
     const caller who = require_submitter(ctx);
     auto& records = state_service<record_store>();

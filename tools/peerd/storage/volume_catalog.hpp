@@ -32,8 +32,6 @@ std::vector<storage_site> distinct_storages(const std::vector<storage_site>& sit
 /// On a daemon: returns where the volume is. If it is nowhere, `creates` chooses a storage; otherwise the result's daemon is 0. Throws
 /// covey::errc::unreachable if it may be on a daemon that is away, and std::runtime_error if several storages have one of that name.
 covey::task<storage_site> locate_volume(std::string name, bool creates);
-/// On a daemon: returns the jobs and replicas that have the volume on any daemon that answers.
-covey::task<std::vector<std::string>> find_running_users(std::string name);
 /// On a daemon: as find_volume_pins.
 covey::task<std::vector<std::uint64_t>> read_volume_pins(record_store* records, std::string name);
 

@@ -77,7 +77,7 @@ void add_written_files(const std::string& workspace, std::int64_t started_ms, jo
         if (fs::is_symlink(workspace + part, failure)) continue;
         for (fs::recursive_directory_iterator at(workspace + part, fs::directory_options::skip_permission_denied, failure), end; at != end;
              at.increment(failure)) {
-            struct stat status {};
+            struct stat status{};
             if (lstat(at->path().c_str(), &status) != 0) continue;
             // A program can set the other times back.
             const std::int64_t changed_ms = status.st_ctim.tv_sec * 1000 + status.st_ctim.tv_nsec / 1'000'000;

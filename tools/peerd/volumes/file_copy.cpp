@@ -45,7 +45,7 @@ bool write_differences(int file, covey::bytes_view wanted, covey::bytes_view fou
 
 bool update_copy(int from, const struct stat& status, const std::string& to, const std::string& name, const std::function<void()>& check) {
     const covey::util::descriptor copy(open(to.c_str(), O_RDWR | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0600));
-    struct stat before {};
+    struct stat before{};
     if (!copy || fstat(copy.get(), &before) != 0) volumes::throw_file_error("copy", name);
     const bool has_holes = status.st_blocks * 512 < status.st_size;
     const std::int64_t growth = has_holes ? (status.st_blocks - before.st_blocks) * 512 : status.st_size - before.st_size;

@@ -75,14 +75,14 @@ std::map<std::string, std::string> notes_on(const volumes::folder_listing& liste
 }
 
 volumes::local_file describe_open_folder(int folder) {
-    struct stat status {};
+    struct stat status{};
     if (fstat(folder, &status) != 0) volumes::throw_file_error("examine", "the volume's folder");
     return volumes::describe_file(status);
 }
 
 void copy_with_attributes(int root, const std::string& path, const std::string& to) {
     const covey::util::descriptor file = open_listed(root, path);
-    struct stat status {};
+    struct stat status{};
     if (!file || fstat(file.get(), &status) != 0) volumes::throw_file_error("read", path);
     update_copy(file.get(), status, to, path, {});
     const std::array times{status.st_atim, status.st_mtim};
@@ -124,7 +124,7 @@ struct folder_tracker::pass {
 
 folder_tracker::folder_tracker(place where, volumes::base_finder base_of) : m_place(std::move(where)), m_base_of(std::move(base_of)) {
     // On tmpfs, writes through a mapping need not change a time at all.
-    struct statfs disk {};
+    struct statfs disk{};
     const int result = m_place.upper.empty() ? fstatfs(m_place.top, &disk) : statfs(m_place.upper.c_str(), &disk);
     m_trusts_times = result != 0 || disk.f_type != TMPFS_MAGIC;
     if (const covey::util::descriptor root = open_root()) m_known_top_mode = describe_open_folder(root.get()).entry.mode;
@@ -227,8 +227,7 @@ bool folder_tracker::copy_file(const std::string& path, taken_entry& next, pass&
     constexpr std::int64_t longest_write_ns = 10 * ns_per_second;  // where the kernel does not tell who has a file open
     if (now.how.check) now.how.check();
     const covey::util::descriptor file = open_listed(now.root, path);
-    struct stat status {
-    }, real{};
+    struct stat status{}, real{};
     if (!file || fstat(file.get(), &status) != 0 || !S_ISREG(status.st_mode)) return false;
     const volumes::file_stamp listed = std::exchange(next.seen, volumes::describe_file(status)).stamp;
     next.is_settled = next.is_settled && m_trusts_times && now.how.find_mapped && next.seen.stamp == listed;

@@ -20,7 +20,7 @@ struct folder_slot {
           parent(volumes::open_below(root, name == path ? "." : path.substr(0, path.rfind('/')), O_RDONLY | O_DIRECTORY)) {}
 
     std::optional<volumes::local_file> find() const {
-        struct stat status {};
+        struct stat status{};
         if (fstatat(parent.get(), name.c_str(), &status, AT_SYMLINK_NOFOLLOW) != 0) return std::nullopt;
         return volumes::describe_file(status);
     }
@@ -35,7 +35,7 @@ std::array<timespec, 2> times_of_entry(const volumes::file_entry& entry) {
 }
 
 void copy_with_holes(int from, int to, const std::string& path) {
-    struct stat status {};
+    struct stat status{};
     if (fstat(from, &status) != 0 || ftruncate(to, status.st_size) != 0) volumes::throw_file_error("copy", path);
     require_room("a copy of " + path, volumes::path_of_descriptor(to), static_cast<std::uint64_t>(status.st_blocks) * 512);
     for (std::uint64_t at = 0; (at = volumes::find_data(from, at)) < static_cast<std::uint64_t>(status.st_size);) {
@@ -85,7 +85,7 @@ void folder_update::apply(const std::function<void(const std::string&, std::opti
     const auto open_inner = [this](const std::string& path) { return volumes::open_below(m_folder.get(), path, O_RDONLY | O_DIRECTORY); };
     const auto report = [&](const std::string& path) { on_done(path, folder_slot(m_folder.get(), path).find().value().stamp); };
     for (const auto& each : m_changes) {
-        struct stat status {};
+        struct stat status{};
         if (const covey::util::descriptor inner = open_inner(each.first); inner && fstat(inner.get(), &status) == 0)
             fchmod(inner.get(), status.st_mode | S_IRWXU);
     }

@@ -78,7 +78,7 @@ kept_reply kept_files::apply(kept_operation what, const std::string& id, const s
     } else {
         if (!volumes::is_contained(path) || position > INT64_MAX) throw_failure(failure_code::not_found, "there is no such kept file");
         const covey::util::descriptor file = volumes::open_below(top.get(), path, O_RDONLY | O_NONBLOCK);
-        struct stat status {};
+        struct stat status{};
         if (!file || fstat(file.get(), &status) != 0) volumes::throw_file_error("read", path);
         reply.data.resize(std::min(volumes::chunk_bytes, static_cast<std::size_t>(status.st_size)));
         const std::int64_t count = covey::util::read_all(file.get(), reply.data, static_cast<std::int64_t>(position));

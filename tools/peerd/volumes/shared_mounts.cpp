@@ -37,7 +37,7 @@ std::string escaped_for_overlay(const std::string& path) {
 
 /// A user namespace must keep these.
 unsigned long locked_flags_of(const std::string& path) {
-    struct statvfs disk {};
+    struct statvfs disk{};
     statvfs(path.c_str(), &disk);
     return disk.f_flag & (MS_NOSUID | MS_NODEV | MS_NOEXEC);
 }
@@ -95,8 +95,7 @@ bool enter_new_namespace(const std::vector<mount_call>& calls, int user, const s
 }  // namespace
 
 bool is_same_file(int one, int other) noexcept {
-    struct stat first {
-    }, second{};
+    struct stat first{}, second{};
     return fstat(one, &first) == 0 && fstat(other, &second) == 0 && first.st_dev == second.st_dev && first.st_ino == second.st_ino;
 }
 

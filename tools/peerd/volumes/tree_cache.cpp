@@ -29,7 +29,7 @@ struct tree_record {
 
     static std::optional<tree_record> read(const std::string& tree) {
         tree_record found;
-        struct stat status {};
+        struct stat status{};
         std::ifstream file(tree + "/ready");
         if (!(file >> found.boot >> found.built >> found.bytes) || file.get() != '\n' || stat((tree + "/ready").c_str(), &status) != 0)
             return std::nullopt;

@@ -73,7 +73,7 @@ covey::task<std::unique_ptr<folder_update>> mounted_volume::prepare_update(volum
     co_await volumes::download_files(&m_store, &wanted, source.get(), options, &m_fetching);
     const std::function<void()> copy = [&] {
         covey::util::descriptor folder = volumes::open_below(m_inlet.top, m_inlet.path, O_RDONLY | O_DIRECTORY);
-        struct stat status {};
+        struct stat status{};
         if (!folder || fstat(folder.get(), &status) != 0) volumes::throw_file_error("open", m_how.path);
         update = std::make_unique<folder_update>(std::move(folder), std::move(changes), status.st_uid != geteuid() ? status.st_uid : 0,
                                                  m_inlet.is_write_protected);

@@ -67,11 +67,6 @@ public:
     /// Stages again if a prune has come between. `inspect` is as for volume_store::commit.
     task<void> publish(const std::function<void()>* inspect = nullptr);
     const file_changes& staged() const noexcept { return m_staged; }
-    /// Adds a removal to the changes, also after `stage`.
-    void add_removal(const std::string& path) {
-        m_local[path] = {};
-        m_staged[path].reset();
-    }
 
 private:
     volume_store& m_volume;

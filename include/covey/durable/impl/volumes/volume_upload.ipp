@@ -24,14 +24,13 @@ public:
     /// Gives the entry the first pieces of `match_earlier_pieces`.
     task<void> match_file(const std::string* path, const local_change* change, file_entry* entry) const {
         const file_entry* const earlier = find_file(m_volume.files(), *path);
-        const edited_file file{change->size,
-                               [path, change](std::uint64_t position, std::span<std::byte> to) {
-                                   read_range({path, change, position, nullptr}, to);
-                               },
-                               [change](std::uint64_t position, std::uint32_t size) {
-                                   const util::descriptor opened(::open(change->source.c_str(), O_RDONLY | O_NONBLOCK | O_CLOEXEC));
-                                   return opened && position + size < change->size && find_data(opened.get(), position) >= position + size;
-                               }};
+        const edited_file file{
+            change->size,
+            [path, change](std::uint64_t position, std::span<std::byte> to) { read_range({path, change, position, nullptr}, to); },
+            [change](std::uint64_t position, std::uint32_t size) {
+                const util::descriptor opened(::open(change->source.c_str(), O_RDONLY | O_NONBLOCK | O_CLOEXEC));
+                return opened && position + size < change->size && find_data(opened.get(), position) >= position + size;
+            }};
         entry->pieces = co_await match_earlier_pieces(&m_volume, earlier, &file);
     }
 
@@ -140,7 +139,7 @@ private:
         const local_change& change = *from.change;
         const util::descriptor file(::open(change.source.c_str(), O_RDONLY | O_NONBLOCK | O_CLOEXEC));
         const std::int64_t count = file ? util::read_all(file.get(), to, static_cast<std::int64_t>(from.position)) : -1;
-        struct stat status {};
+        struct stat status{};
         if (count < 0 || ::fstat(file.get(), &status) != 0) throw_file_error("read", *from.path);
         const local_file now = describe_file(status);
         const bool has_changed = now.size() != change.size || now.entry.modified != change.entry.value().modified;
