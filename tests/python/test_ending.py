@@ -174,10 +174,11 @@ def test_a_call_that_only_waits_on_an_empty_queue_is_cancelled_when_no_item_can_
         ("covey.remote(lambda: fail.remote(0) and None).remote().result(); time.sleep(2.5)", 1),
         ("covey.Executor().submit(abs, type('Unsendable', (), {'__reduce__': lambda _: 1 / 0})())", 1),
         ("covey.cancel(covey.remote(time.sleep).remote(600))", 0),
+        ("event = covey.remote(__import__('threading').Event).remote(); event.wait.remote(), event.wait.remote(); covey.kill(event)", 0),
         ("try: fail.map([0] * 9)\nexcept ZeroDivisionError: pass", 0),
         ("covey.remote(time.sleep).remote(600); covey.shutdown(wait=False)", 0),
     ],
-    ids=["unread", "own_code", "nested", "nested_earlier", "unsent", "cancelled", "map", "no_wait"],
+    ids=["unread", "own_code", "nested", "nested_earlier", "unsent", "cancelled", "killed", "map", "no_wait"],
 )
 def test_a_failure_that_nobody_has_read_fails_the_script(text, code):
     start = "import sys, time, covey\ncovey.init(1)\nfail = covey.remote(lambda x: 1 / x)\nlog = open('log', 'w')\nlog.write('flushed')\n"

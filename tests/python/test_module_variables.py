@@ -10,7 +10,7 @@ CONFIG = """
     from os import environ
     from urllib.parse import urlsplit
     RATE, FOLDER, SIZES, PID = 1, None, {"batch": 8}, os.getpid()
-    TABLE, LOCK, MODE = dict.fromkeys(range(5000), 0), threading.Lock(), contextvars.ContextVar("mode", default="a")
+    TABLE, LOCK, MODE = dict.fromkeys(range(5000), 0), threading.Lock(), contextvars.ContextVar("mode")
     _connection, _model, pool = None, None, {}
     class Ledger:
         fee = 1
@@ -29,7 +29,7 @@ CONFIG = """
         _connection = _connection or sqlite3.connect(":memory:")
         return _connection.execute("select 1").fetchone()
     def read(_=0, sizes=SIZES):
-        with LOCK: return scale(2), FOLDER, sizes, ledger.price(), MODE.get(), connect(), globals().get("NEW")
+        with LOCK: return scale(2), FOLDER, sizes, ledger.price(), MODE.get("a"), connect(), globals().get("NEW")
 """
 
 
@@ -54,7 +54,7 @@ def test_each_call_sees_assignments_and_small_changes(start):
         assert call(tasks.limit) == 2
         for line in (
             "", "config.RATE = 2", "config.RATE = 2.0", "config.configure('data')", "config.SIZES['batch'] = [2]", "config.SIZES['batch'].append(3)",
-            "config.ledger.rate = 5", "config.Ledger.fee = 3", "config.MODE.set('b')", "config.NEW = 1", "del config.NEW",
+            "config.ledger.rate = 5", "config.Ledger.fee = 3", "token = config.MODE.set('b')", "config.MODE.reset(token)", "config.NEW = 1", "del config.NEW",
             "config.Ledger.price = lambda self: -self.rate",
         ):
             exec(line)

@@ -62,7 +62,7 @@ class Arrivals:
     def _place(self, part: Part, received: str, path: str) -> str | None:
         target, stamp = self._placed.get((part.origin, path), (path, None))
         is_own = stamp is not None and stamp == stamp_of(target)
-        is_free = not os.path.lexists(path) or (part.was_sent_along and os.lstat(path).st_ctime_ns < self._started_ns)
+        is_free = not os.path.lexists(path) or (part.may_replace and os.lstat(path).st_ctime_ns < self._started_ns)
         if not is_own and os.path.isfile(path) and filecmp.cmp(received, path, shallow=False):
             self._discard(part)
             return None

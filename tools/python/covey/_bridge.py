@@ -171,9 +171,9 @@ class _Connection:
         if self._job is not None:
             self._job.set_state(state)
 
-    def deliver_files(self) -> None:
+    def deliver_files(self, opened: dict[str, bool]) -> None:
         assert _new_files.outbox is not None
-        _new_files.outbox.deliver(self._session.native)
+        _new_files.outbox.deliver(self._session.native, opened)
 
     def code(self, key: int) -> Any:
         assert self._job is not None

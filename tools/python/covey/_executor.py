@@ -87,7 +87,8 @@ class Executor(concurrent.futures.Executor):
     Args:
         max_workers: How many calls run at a time. The default is one for each CPU. With 1, they start in the order of submission.
         address, key_file, pip, conda, image, working_dir, env, cpus, gpus, memory_mib, volumes, secrets: As for `covey.init`.
-        retries: How often a call is repeated if its process or host is lost. The default is 3.
+        retries: How often a call is repeated if its process or host is lost. The default is 3, unless it has called an actor or
+            used a queue.
         initializer: Runs once in each process before its first call. Those processes serve only this executor.
         initargs: The arguments of `initializer`.
         max_tasks_per_child: After so many calls, a process is replaced, as with the option `max_calls`.

@@ -12,7 +12,7 @@ import types
 import weakref
 from typing import Any, NoReturn
 
-from . import _channel, _kept, _modules, _running
+from . import _channel, _kept, _modules, _new_files, _running
 
 _actors: "weakref.WeakValueDictionary[int, Any]" = weakref.WeakValueDictionary()  # by id
 _has_had_actor = False
@@ -116,4 +116,6 @@ def exit_process() -> NoReturn:
         _report_destructors(objects)
     with contextlib.suppress(Exception):
         _running.flush_output()
+    with contextlib.suppress(OSError):  # the worker has gone
+        _new_files.deliver()
     os._exit(0)

@@ -4,6 +4,7 @@ A *change* is one of the classes here. Where a value cannot be pickled as a whol
 """
 
 import collections
+import contextlib
 import contextvars
 import pickle
 import types
@@ -18,6 +19,8 @@ MISSING: Any = NotImplemented  # stands for a name or key that does not exist
 _MAX_DEPTH = 8
 _OPERATORS = "getattr setattr call bool len iter next contains getitem setitem delitem enter exit eq ne lt le gt ge hash str format index"
 _ARITHMETIC = "add sub mul matmul truediv floordiv mod pow and or xor"
+
+_tokens: dict[contextvars.ContextVar[Any], Any] = {}
 
 
 class Unsendable:
@@ -134,7 +137,10 @@ class Insides(NamedTuple):
         if _caches.is_cache(own):
             _caches.fill(own, insides)
         elif type(own) is contextvars.ContextVar:
-            own.set(insides)
+            if (token := _tokens.pop(own, None)) is not None:
+                with contextlib.suppress(ValueError):  # another thread has set it
+                    own.reset(token)
+            _tokens.update({own: own.set(each) for each in insides})
         elif _registries.is_dispatcher(own):
             _registries.repeat([(own, "register", *each) for each in insides])
         return own
@@ -144,17 +150,15 @@ Change = Whole | Unsent | Entries | Insides
 
 
 def _dump(value: Any) -> bytes:
-    data, handles = _pickling.dump_value(value)
-    if handles:
-        raise TypeError("it holds an actor, an object or a future")
-    return data  # type: ignore[no-any-return]
+    """Refuses actors, objects and futures, which the workers would keep alive."""
+    return _pickling.dump(value, None)
 
 
 def _insides_of(value: Any) -> Insides | None:
     if _caches.is_cache(value):
         return Insides(_dump(_pickling.sendable(_caches.entries_of(value))), _caches.count_clearings(value))
     if type(value) is contextvars.ContextVar:
-        return Insides(_dump(value.get()))
+        return Insides(_dump([value.get()] if value in contextvars.copy_context() else []))
     return Insides(_dump(_registries.registered_with(value))) if _registries.is_dispatcher(value) else None
 
 

@@ -1,6 +1,8 @@
-"""Sends the script the files that calls write in a worker's copy of its working directory. _arrivals.py receives them.
+"""Sends the script the files that calls write below the working directory of a worker on another host. _arrivals.py receives them.
 
 The worker's process has one `Outbox`. An interpreter asks it to deliver before it answers a call. The rest follows at the end.
+A copy of the script's folder is watched with inotify. A daemon's folder has the files of others too, so there the interpreters name those
+that Python code has opened.
 """
 
 import collections
@@ -13,9 +15,10 @@ import re
 import select
 import stat
 import struct
+import sys
 import threading
 from collections.abc import Iterator
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from . import _mapped, _native, _proxy
 from ._protocol import FILE_PART
@@ -36,7 +39,7 @@ class Part(NamedTuple):
     offset: int
     data: bytes | None  # None: the file is deleted; empty: it is complete
     mode: int = 0
-    was_sent_along: bool = False  # the copy had this file from its start
+    may_replace: bool = False  # the script's file from before the workers' start: the copy had it too, or the call has emptied it
 
 
 def identity_of(path: str) -> str:
@@ -64,30 +67,46 @@ def _mount_points() -> set[str]:
 class Outbox:
     """Thread-safe. It is made before the interpreters, which inherit its descriptors and so see cheaply whether there is news."""
 
-    def __init__(self, root: str) -> None:
-        self._root, self._identity = root, identity_of(root)
+    def __init__(self, root: str, is_copy: bool) -> None:
+        self._root, self._identity, self._is_copy = root.rstrip("/"), identity_of(root), is_copy
         self._library = ctypes.CDLL(None)
-        self._events = self._library.inotify_init1(os.O_NONBLOCK | os.O_CLOEXEC)
+        self._events = self._library.inotify_init1(os.O_NONBLOCK | os.O_CLOEXEC) if is_copy else -1
         self._busy = os.pipe2(os.O_CLOEXEC)  # readable during a delivery, and for good once a folder cannot be watched
-        self._users = os.open(root, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-        with contextlib.suppress(OSError):
+        self._users = os.open(root, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC) if is_copy else -1
+        with contextlib.suppress(OSError, ValueError):
             fcntl.flock(self._users, fcntl.LOCK_SH | fcntl.LOCK_NB)
         self._is_blind = self._is_busy = False
         self._lock = threading.Lock()
         self._folders: dict[int, str] = {}  # by watch
         self._stamps: dict[str, Stamp] | None = None  # as the script has the files
-        self._sent_along: set[str] = set()
+        self._replacing: set[str] = set()
         self._deliveries: collections.Counter[str] = collections.Counter()
         self._mounts: set[str] = set()
-        self.is_used = False  # in an interpreter
+        self.is_used = False  # these two: in an interpreter
+        self.opened: dict[str, bool] = {}  # and whether it was emptied
 
     def use_for(self, script_folder: str) -> None:
         """In an interpreter, before its calls. It takes the identity of the script's folder."""
         if not self.is_used and script_folder not in ("", self._identity):
             self.is_used = True
-            _proxy.request("deliver_files")
+            _proxy.request("deliver_files", {})
+            if not self._is_copy:
+                sys.addaudithook(self._note_opened)
+
+    def _note_opened(self, event: str, args: tuple[Any, ...]) -> None:
+        if event == "open" and args[2] & os.O_ACCMODE:
+            names, is_emptied = args[:1], bool(args[2] & os.O_TRUNC)
+        elif event in ("os.rename", "os.remove") and args[-1] == -1:  # without a folder's descriptor
+            names, is_emptied = args[: len(args) // 2], True
+        else:
+            return
+        for name in [os.fsdecode(each) for each in names if not isinstance(each, int)]:
+            if not os.path.isabs(name) and (path := os.path.abspath(name)).startswith(self._root + "/") and "__pycache__" not in path:
+                self.opened.setdefault(path, is_emptied)
 
     def has_news(self) -> bool:
+        if not self._is_copy:
+            return bool(self.opened)
         readable = select.poll()
         for each in filter(lambda file: file >= 0, (self._events, self._busy[0])):
             readable.register(each, select.POLLIN)
@@ -95,7 +114,7 @@ class Outbox:
 
     def _walk(self, top: str) -> Iterator[str]:
         """Watches the folders, and yields their files."""
-        folders = [top]
+        folders = [top] if self._is_copy else []
         for folder in folders:
             watch = self._library.inotify_add_watch(self._events, os.fsencode(folder), _CLOSE_WRITE | _MOVED_FROM | _MOVED_TO | _CREATE | _DELETE)
             self._folders[watch] = folder
@@ -122,16 +141,17 @@ class Outbox:
                     elif name and not mask & _CREATE:
                         yield path
 
-    def deliver(self, session: _native.Session, is_final: bool = False) -> None:
+    def deliver(self, session: _native.Session, opened: dict[str, bool], is_final: bool = False) -> None:
         """In the worker's process. `is_final` includes the files that are open, or were put off."""
         with self._lock:
             if self._stamps is None:
                 self._mounts = _mount_points()
                 self._stamps = {path: stamp for path in self._walk(self._root) if (stamp := stamp_of(path))}
-                self._sent_along = set(self._stamps)
+                self._replacing = set(self._stamps)
+            self._replacing.update(path for path, is_emptied in opened.items() if is_emptied)
             if not self._is_busy:
                 self._is_busy = bool(os.write(self._busy[1], b"1"))
-            paths = dict.fromkeys(self._changed_paths(self._stamps) if self._events >= 0 else ())
+            paths = dict.fromkeys(self._changed_paths(self._stamps) if self._events >= 0 else opened)
             for path in {*paths, *self._walk(self._root), *self._stamps} if is_final or self._is_blind else paths:
                 self._deliver_file(path, self._stamps, is_final, session)
             if not self._is_blind:
@@ -141,11 +161,11 @@ class Outbox:
         """Delivers the rest, and deletes the delivered files, which peerd would report as discarded."""
         if self._stamps is None:
             return
-        self.deliver(session, is_final=True)
-        with contextlib.suppress(OSError):
+        self.deliver(session, {}, is_final=True)
+        with contextlib.suppress(OSError, ValueError):
             fcntl.flock(self._users, fcntl.LOCK_UN)
             fcntl.flock(self._users, fcntl.LOCK_EX | fcntl.LOCK_NB)  # only the last of the workers that share the copy gets it
-            for path in self._deliveries:
+            for path in self._deliveries if self._is_copy else ():
                 os.remove(path)
 
     def _deliver_file(self, path: str, stamps: dict[str, Stamp], is_final: bool, session: _native.Session) -> None:
@@ -153,12 +173,12 @@ class Outbox:
             session.send_to_script(FILE_PART, pickle.dumps(part)).wait(None, False)
 
         stamp = stamp_of(path)
-        part = Part(self._identity, os.getpid(), os.path.relpath(path, self._root), 0, None, 0, path in self._sent_along)
+        part = Part(self._identity, os.getpid(), path[len(self._root) + 1 :], 0, None, 0, path in self._replacing)
         if stamp == stamps.get(path) or (stamp and not is_final and stamp[1] > _MAX_REPEATED_BYTES and self._deliveries[path] >= _MAX_REPEATS):
             return
         if stamp is None:
             del stamps[path]
-            if self._deliveries.pop(path, 0) and not part.was_sent_along:
+            if self._deliveries.pop(path, 0) and not (self._is_copy and part.may_replace):
                 send(part)
             return
         with contextlib.suppress(FileNotFoundError, PermissionError), open(path, "rb") as file:
@@ -171,21 +191,22 @@ class Outbox:
             self._deliveries[path] += 1
 
 
-outbox: Outbox | None = None  # of a worker that runs in a copy
+outbox: Outbox | None = None  # of a worker that may be on another host
 
 
 def open_outbox() -> None:
     """peerd puts a job's files into the folder `work`, beside `bin` and `lib`. Any other folder is not the job's own."""
     global outbox
     with contextlib.suppress(OSError):
-        if os.path.basename(root := os.getcwd()) == "work" and os.path.isdir(f"{root}/../bin") and os.path.isdir(f"{root}/../lib"):
-            outbox = Outbox(root)
+        root = os.getcwd()
+        outbox = Outbox(root, os.path.basename(root) == "work" and os.path.isdir(f"{root}/../bin") and os.path.isdir(f"{root}/../lib"))
 
 
 def deliver() -> None:
     """In an interpreter."""
     if outbox is not None and outbox.is_used and outbox.has_news():
-        _proxy.request("deliver_files")
+        opened, outbox.opened = outbox.opened, {}
+        _proxy.request("deliver_files", opened)
 
 
 def finish(session: _native.Session) -> None:

@@ -9,7 +9,7 @@ from . import _native
 from ._session import joined
 
 _PLACEMENT = ("cores", "gpus", "memory_mib", "resources", "where")
-FOR_FUNCTIONS = (*_PLACEMENT, "retries", "retry_on", "timeout", "time_limit", "returns", "within", "max_calls")
+FOR_FUNCTIONS = (*_PLACEMENT, "retries", "retry_on", "timeout", "time_limit", "returns", "within", "max_calls", "idempotent")
 FOR_GENERATORS = (*_PLACEMENT, "timeout", "time_limit", "returns", "within")
 FOR_ACTORS = (*_PLACEMENT, "name", "restarts", "retries", "max_concurrency", "shared", "within")
 FOR_METHODS = ("retries", "timeout", "time_limit", "returns")
@@ -63,7 +63,7 @@ class Options:
         for name in ("timeout", "time_limit", "max_concurrency", "max_calls"):
             if given.get(name) == 0:
                 raise ValueError(f"{name} must be greater than 0; use None for the default")
-        for name, kind in (("name", str), ("shared", bool)):
+        for name, kind in (("name", str), ("shared", bool), ("idempotent", bool)):
             if not isinstance(given.get(name) or kind(), kind):
                 raise TypeError(f"{name} must be a {kind.__name__}, not {given[name]!r}")
         needs = {
@@ -97,6 +97,7 @@ class Options:
                 "retries": 0
                 if allowed == FOR_GENERATORS and not self.returns
                 else _number(given, "retries", int, 1 if is_for_method else 3),
+                "idempotent": int(bool(given.get("idempotent"))),
                 "returns": self.returns,
                 "slot_peer": slot.peer,
                 "slot_number": slot.number,

@@ -111,13 +111,12 @@ class _DataPickler(pickle.Pickler):
 
 def sendable(entries: list[_caches.Entry]) -> list[_caches.Entry]:
     """Leaves out those that cannot be pickled, which each process computes for itself."""
-    found, outer, _state.writing = [], _state.writing, None
+    found = []
     for each in entries:
         with contextlib.suppress(Exception):
             if type(each[2]) not in ATOMS:
-                _DataPickler(io.BytesIO(), PROTOCOL, buffer_callback=lambda _: None).dump(each[2])
+                dump(each[2], None, _DataPickler, buffer_callback=lambda _: None)
             found.append(each)
-    _state.writing = outer
     return found
 
 
@@ -215,8 +214,8 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
         return *empty, (identity, setter, state), None, None, _classes.fill_if_needed
 
 
-def dump_with(pickler: pickle.Pickler, value: Any, links: Links) -> None:
-    """Adds what the value refers to to `links`."""
+def dump_with(pickler: pickle.Pickler, value: Any, links: Links | None) -> None:
+    """Adds what the value refers to to `links`, and without those raises TypeError for it."""
     outer, _state.writing = _state.writing, links
     try:
         pickler.dump(value)
@@ -224,7 +223,7 @@ def dump_with(pickler: pickle.Pickler, value: Any, links: Links) -> None:
         _state.writing = outer
 
 
-def dump(value: Any, links: Links, pickler: Callable[..., Any] = Pickler, **options: Any) -> bytes:
+def dump(value: Any, links: Links | None, pickler: Callable[..., Any] = Pickler, **options: Any) -> bytes:
     file = io.BytesIO()
     dump_with(pickler(file, protocol=PROTOCOL, **options), value, links)
     return file.getvalue()

@@ -195,6 +195,7 @@ def remote(
     shared: bool | None = None,
     within: Slot | None = None,
     max_calls: int | None = None,
+    idempotent: bool | None = None,
 ) -> _Decorator: ...
 def remote(target: Any = None, /, **options: Any) -> Any:
     """Makes a function, generator or class remote, as `@covey.remote` or `@covey.remote(gpus=1)`.
@@ -206,9 +207,10 @@ def remote(target: Any = None, /, **options: Any) -> Any:
         memory_mib: Likewise.
         resources: Likewise, for those that the workers offer, such as `{"licence": 1}`.
         where: Labels that the worker must have.
-        retries: How often a function runs again if its process or host is lost, or it raises one of `retry_on`; the default is 3.
-            With 0, a large result goes to the caller at once, instead of being computed again when its host is lost. For a class, how often a method runs again that a restart has interrupted; the default is 1.
+        retries: How often a function runs again if its process or host is lost, or it raises one of `retry_on`; the default is 3,
+            unless it has called an actor or used a queue. With 0, a large result goes to the caller at once, instead of being computed again when its host is lost. For a class, how often a method runs again that a restart has interrupted; the default is 1.
         retry_on: Exception classes after which a function runs again.
+        idempotent: Whether a function may run again whatever it has changed, and give another result than one that has been read.
         timeout: Seconds for all attempts of a call, including the wait for a worker.
         time_limit: Seconds that each attempt may run. It is then stopped.
         name: By which `get_actor` finds the actor.

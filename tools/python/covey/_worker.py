@@ -90,6 +90,7 @@ def _become_forker(control: socket.socket, connector: socket.socket, share: _Sha
 
 def main() -> None:
     is_companion = "companion_of=" in os.environ.get("COVEY_LABELS", "")
+    is_local = "COVEY_PYTHON_WORKERS" in os.environ
     share = _take_share(is_companion)
     threaded = share.workers if _number("COVEY_PYTHON_SHARED") else 0
     if (temporary := os.environ.pop("COVEY_PYTHON_TMPDIR", None)) is not None:
@@ -100,7 +101,7 @@ def main() -> None:
     listener, connector = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
     own = os.getpid()
     _native.share_claims()
-    if share.slots:
+    if share.slots and not is_local:
         _new_files.open_outbox()
     forker = os.fork() if share.slots else -1
     if forker == 0:

@@ -153,6 +153,7 @@ task<result> send_method(call* self, position place, submission what, bool is_co
         if (answer.is != status::lost) break;
         inputs.recompute(answer.lost, co_await covey::get_context());
     }
+    if (!what.inputs.empty()) co_await note_read(what.inputs);
     if (answer.is == status::failed && answer.code == errc::actor_lost) co_await end_lost_actor(to);
     if (host && answer.by && answer.by != host && what.what.how.retries != 0) {
         co_await send_warning(what.what.printer, "an actor has restarted on another host, without its state; " + what.what.how.title +
@@ -255,7 +256,7 @@ task<result> read_items(request_guard requests, std::optional<position> place, s
     if (place) to = co_await place->reach(true);
     const covey::task_context& here = co_await covey::get_context();
     const std::size_t own_objects = what.needed.size();
-    std::optional<extension::flow_inputs> inputs(std::exchange(what.inputs, {}));
+    std::optional<extension::flow_inputs> inputs(what.inputs);
     covey::call_service& calls = *co_await own_calls();
     covey::stream<outcome> items;
     std::optional<outcome> item;
@@ -281,6 +282,7 @@ task<result> read_items(request_guard requests, std::optional<position> place, s
     }
     requests->opening->begun.set();
     place.reset();
+    co_await note_read(std::move(what.inputs));
     what = {};
     inputs.reset();
     for (call_ptr wanted; item && item->is == status::returned;) {

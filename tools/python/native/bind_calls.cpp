@@ -21,6 +21,7 @@ py_options make_options(const nb::dict& given) {
     made.for_call.target = covey::peer_id{nb::cast<std::uint64_t>(given["slot_peer"])};
     made.for_call.reservation = nb::cast<std::uint64_t>(given["slot_number"]);
     made.for_call.retries = nb::cast<int>(given["call_retries"]);
+    made.for_call.idempotent = count("idempotent") != 0;
     made.for_call.deadline = covey::time_span(std::chrono::duration<double>(number("timeout")));
     made.for_actor.name = text("name");
     made.for_actor.restarts = count("restarts");

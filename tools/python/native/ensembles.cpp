@@ -131,6 +131,7 @@ task<result> send_to_pool(call* self, call_ptr creation, submission what, bool i
         } catch (const covey::error& e) {
             rethrow_with_remark(e, self->runs_at.load() ? "" : "it spent all that time waiting for a free instance");
         }
+        if (answer.is != status::lost && !what.inputs.empty()) co_await note_read(what.inputs);
         if (answer.is != status::lost) co_return result(std::move(answer));
         inputs.recompute(answer.lost, co_await covey::get_context());
     }

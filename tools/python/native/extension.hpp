@@ -7,7 +7,9 @@
 #include <covey/actor/spawn_actor.hpp>
 #include <covey/call/detail/call_scheduler.hpp>
 #include <covey/call/detail/call_start.hpp>
+#include <covey/call/detail/effects.hpp>
 #include <covey/call/detail/pending_join.hpp>
+#include <covey/call/detail/records.hpp>
 #include <covey/call/spawn.hpp>
 #include <covey/core/detail/descriptor.hpp>
 #include <covey/group/cpu_group.hpp>
@@ -33,6 +35,8 @@ namespace extension {
 
 // Calls that are started, pushed and repeated by the module itself.
 using covey::detail::asks_for_something;
+using covey::detail::attempt_guard;
+using covey::detail::attempt_id;
 using covey::detail::awaited_call;
 using covey::detail::begin_beside;
 using covey::detail::call_returned;
@@ -47,6 +51,7 @@ using covey::detail::with_context;
 using covey::detail::with_deadline;
 
 // The dataflow graph, whose nodes are Python's tasks.
+using covey::detail::digest_of;
 using covey::detail::flow_call;
 using covey::detail::flow_demand;
 using covey::detail::flow_inputs;
@@ -56,6 +61,7 @@ using covey::detail::flow_reply;
 using covey::detail::flow_value;
 using covey::detail::has_finished;
 using covey::detail::lost_input;
+using covey::detail::take_output;
 
 // Objects, whose memory the interpreters map.
 using covey::detail::mapped_segment;

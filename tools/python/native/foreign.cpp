@@ -79,7 +79,7 @@ covey::task<foreign::reply> answer_cpp(foreign::request request, std::uint64_t g
     outcome answer;
     if (request.what == foreign::action::call_function) {
         task_run attempts{.what = std::move(what), .gpus = gpus, .fetched = std::move(fetched)};
-        answer = co_await attempts.run();
+        answer = co_await attempts.run_once();
     } else {
         answer = co_await run_on_object(std::move(what), request.what, request.instance, std::move(fetched));
     }

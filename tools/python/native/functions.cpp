@@ -139,6 +139,44 @@ covey::peer_id idle_worker_for(const submission& given, const first_run* first, 
     return is_plain && given.options.retries_of(true) != 0 ? first->idle->latest.load(std::memory_order_relaxed) : covey::peer_id();
 }
 
+/// Decides whether a call runs again. As in the runtime, one without `retries` of its own does so only while it has had no effect.
+class repeats {
+public:
+    repeats(covey::call_service& calls, const covey::task_context& caller, const covey::call_options& given)
+        : m_calls(calls), m_context(caller), m_enclosing(caller.ancestry.attempt), m_is_guarded(given.retries < 0 && !given.idempotent) {}
+
+    /// Returns the context for the next attempt.
+    const covey::task_context& begin() noexcept {
+        if (!m_is_guarded) return m_context;
+        auto& table = m_calls.records().effects;
+        m_context.ancestry.attempt = {m_calls.self().value, table.take_numbers(1)};
+        m_guard.begin(table, m_context.ancestry.attempt.number, m_enclosing);
+        return m_context;
+    }
+    /// The attempt has returned, or has not run.
+    void end() noexcept { m_guard.end(true); }
+    bool has_had_effect() const noexcept { return m_is_guarded && m_guard.has_permit(); }
+    /// Returns false if the attempt may have had an effect. Otherwise it will never have one.
+    bool try_replace() noexcept { return !m_is_guarded || m_guard.try_revoke(); }
+    /// Counts the end of an interpreter. A kill may have another cause than the task, and a second crash has not.
+    bool allows_after(const outcome& crash, std::uint32_t retries) noexcept {
+        return retries != 0 && (crash.code == errc::peer_lost ? ++m_kills <= retries : ++m_crashes == 1);
+    }
+
+    static std::string why_not(const std::string& cause) {
+        return cause + "; it is not retried, because it may have changed an actor or a queue; give it `retries` if it can safely run again";
+    }
+
+private:
+    covey::call_service& m_calls;
+    covey::task_context m_context;
+    const extension::attempt_id m_enclosing;
+    const bool m_is_guarded;
+    extension::attempt_guard m_guard;
+    std::uint32_t m_kills = 0;
+    std::uint32_t m_crashes = 0;
+};
+
 class function_node final : public node {
 public:
     function_node(const covey::call_options& checked, submission what) : node(checked), m_given(std::move(what)) {
@@ -185,9 +223,10 @@ bool function_node::retain(covey::service_host& host, const order& sent) const {
     return true;
 }
 
-/// It repeats the call itself, so that each attempt knows its number.
+/// It makes each attempt itself, so that each knows its number, and a call that has come back without running can be cancelled again.
 task<outcome> function_node::compute(std::vector<flow_value> values, start_gate* gate) const {
-    covey::service_host& host = covey::service_host::of(co_await covey::get_context());
+    const covey::task_context& here = co_await covey::get_context();
+    covey::service_host& host = covey::service_host::of(here);
     const first_run* const caller = gate != nullptr ? first : nullptr;
     const covey::call_options& given = m_given.options;
     order what = m_given.what;
@@ -195,8 +234,7 @@ task<outcome> function_node::compute(std::vector<flow_value> values, start_gate*
     if (!values.empty()) set_inputs(what, needed, needed.size(), values);
     if (caller != nullptr) what.start = caller->self->start_claim();
     if (caller == nullptr) {
-        co_await send_warning(what.printer, what.how.title + " runs again, because a result was lost with its host; " +
-                                                "give a function retries=0 if its results vary, and they are kept by its caller");
+        co_await send_warning(what.printer, what.how.title + " runs again, because a result was lost with its host");
     }
     covey::semaphore* const limit = caller != nullptr && caller->self->owner() != nullptr ? caller->self->owner()->permits() : nullptr;
     if (limit != nullptr) co_await limit->acquire();
@@ -207,17 +245,30 @@ task<outcome> function_node::compute(std::vector<flow_value> values, start_gate*
     covey::peer_id shortcut = idle_worker_for(m_given, caller, !needed.empty());
     if (shortcut && !gate->try_start()) shortcut = {};  // a call with a target does not ask
     foreign::candidates peers(given);
+    repeats attempts(host.calls(), here, given);
     bool is_first_try = true;
     for (int failures = 0;; shortcut = {}) {
         covey::call_options options_now = peers.options();
         if (shortcut) options_now.target = shortcut;
         options_now.retries = 0;
+        options_now.idempotent = false;
         options_now.deadline = has_timeout ? time_left(given.deadline, queued_at) : covey::duration::zero();
         what.attempt = m_attempts;
         const bool may_retry = failures < given.retries_of(true);
         if (gate != nullptr) gate->is_retried = std::exchange(is_first_try, false) && may_retry && m_attempts == 0;
         try {
-            outcome answer = co_await call_worker(options_now, what, needed, gate);
+            task<outcome> calling = call_worker(options_now, what, needed, gate);
+            outcome answer = co_await extension::with_context(calling, attempts.begin());
+            if (answer.is == status::crashed) {
+                ++m_attempts;
+                if (!attempts.allows_after(answer, what.how.retries)) co_return failure_of(errc::peer_lost, answer.data.bytes);
+                if (!attempts.try_replace()) co_return failure_of(errc::peer_lost, repeats::why_not(answer.data.bytes));
+                co_await send_warning(what.printer, answer.data.bytes + "; it runs again");
+                continue;
+            }
+            const bool is_repeated = answer.is == status::raised_retryable && may_retry && attempts.try_replace();
+            const bool has_had_effect = attempts.has_had_effect();
+            if (!is_repeated) attempts.end();
             if (answer.is == status::pending) continue;
             if (answer.is == status::lost) co_return answer;
             if (answer.is == status::refused) {
@@ -225,10 +276,13 @@ task<outcome> function_node::compute(std::vector<flow_value> values, start_gate*
                 continue;
             }
             if (caller != nullptr) caller->idle->latest.store(answer.by, std::memory_order_relaxed);
-            if (caller != nullptr && is_stored(answer) && !retain(host, what)) co_await caller->keep_results(&answer);
+            if (caller != nullptr && is_stored(answer) && (has_had_effect || !retain(host, what))) co_await caller->keep_results(&answer);
             ++m_attempts;
-            if (answer.is != status::raised_retryable || !may_retry) co_return answer;
+            if (answer.is == status::raised_retryable && may_retry && !is_repeated)
+                co_await send_warning(what.printer, repeats::why_not(what.how.title + " has raised one of its `retry_on`"));
+            if (!is_repeated) co_return answer;
         } catch (const extension::call_returned&) {  // it was pushed to a busy worker
+            attempts.end();
             what.start.undo_start();
             if (caller != nullptr && !m_given.needs.empty()) caller->news->add_waiting(m_given.needs, caller->self->shared_from_this());
             continue;
@@ -238,6 +292,7 @@ task<outcome> function_node::compute(std::vector<flow_value> values, start_gate*
             if (code == errc::no_such_resources && !peers.reasons().empty()) throw_refused(peers);
             if (!given.retry_on.contains(code) || !may_retry)
                 rethrow_with_remark(e, has_timeout ? describe_wait(*caller->self, queued_at) : "");
+            if (!attempts.try_replace()) throw covey::error(code, repeats::why_not(extension::without_code(e.code(), e.what())), e.peer());
             if (!covey::has_not_run.contains(code)) ++m_attempts;
             if (shortcut && covey::has_not_run.contains(code)) continue;
         }

@@ -27,6 +27,7 @@ using handle = std::variant<covey::byte_object, covey::actor<instance>, covey::a
 struct payload {
     std::string bytes;
     std::vector<handle> handles;
+    std::uint64_t digest = 0;  ///< of the object of a large result that may be recomputed; 0: it is not compared
 };
 using payload_ptr = std::shared_ptr<const payload>;
 
@@ -98,7 +99,7 @@ enum class status : std::uint8_t {
     cancelled,
     failed,
     stale,    ///< the interpreter has old code, and has not run it
-    crashed,  ///< the interpreter has ended; the bytes say how
+    crashed,  ///< the interpreter has ended; the bytes say how, and the code is `peer_lost` if a task's was killed
     pending,  ///< a task has not started, and must be queued again; a method has, and `instance::collect` gives its outcome
     printed,  ///< this and the next are frames that precede an interpreter's answer
     started,

@@ -4,6 +4,7 @@
 #include <covey/task/when_all.hpp>
 
 #include <algorithm>
+#include <bit>
 
 namespace pycovey {
 
@@ -59,13 +60,33 @@ bool is_stored(const outcome& ended) noexcept {
     return ended.is == status::returned && (has_body(ended.data) || std::ranges::any_of(ended.parts, has_body));
 }
 
+task<void> add_digests(outcome* ended) {
+    for (std::size_t i = 0; i < ended->count(); ++i) {
+        payload& value = ended->part(i);
+        if (body_of(value) == nullptr) continue;
+        const arrival found = co_await fetch_one(*body_of(value), false);
+        if (found.view != nullptr) value.digest = extension::digest_of(std::as_bytes(**found.view));
+    }
+}
+
+task<void> note_read(std::vector<flow_output> outputs) {
+    for (flow_output& each : outputs) co_await extension::take_output(std::move(each));
+}
+
 std::vector<flow_value> values_of(const result_ptr& ended) {
     std::vector<flow_value> values(ended->count());
+    const bool is_compared = is_stored(*ended);
     for (std::size_t i = 0; i < values.size(); ++i) {
-        const void* const address = &ended->part(i);
-        const covey::byte_object* const body = body_of(ended->part(i));
+        const payload& part = ended->part(i);
+        const covey::byte_object* const body = body_of(part);
+        std::uint64_t digest = part.digest;
+        if (is_compared && body == nullptr) digest = extension::digest_of(covey::as_bytes_view(part.bytes));
+        // The graph compares the digest of an object, and the bytes of any other value. The other field has the payload's address.
+        const auto address = std::bit_cast<std::uint64_t>(&part);
+        const std::uint64_t in_bytes = body != nullptr ? address : digest;
         values[i].is = body != nullptr ? flow_value::kind::object : flow_value::kind::encoded;
-        values[i].bytes.assign(reinterpret_cast<const char*>(&address), sizeof address);
+        values[i].digest = body != nullptr ? digest : address;
+        values[i].bytes.assign(reinterpret_cast<const char*>(&in_bytes), sizeof in_bytes);
         values[i].objects.push_back({{ended, body != nullptr ? body->state().get() : nullptr}});  // which shares the ownership of `ended`
     }
     return values;
@@ -75,9 +96,9 @@ std::vector<payload_ptr> payloads_of(const std::vector<flow_value>& values) {
     std::vector<payload_ptr> all;
     all.reserve(values.size());
     for (const flow_value& each : values) {
-        const void* address = nullptr;
-        each.bytes.copy(reinterpret_cast<char*>(&address), sizeof address);
-        all.emplace_back(each.objects.front().state, static_cast<const payload*>(address));
+        std::uint64_t address = each.digest;
+        if (each.is == flow_value::kind::object) each.bytes.copy(reinterpret_cast<char*>(&address), sizeof address);
+        all.emplace_back(each.objects.front().state, std::bit_cast<const payload*>(address));
     }
     return all;
 }
@@ -154,6 +175,7 @@ task<result> read_output(flow_output output) {
         if (const covey::byte_object* const body = body_of(*values.front())) needed.push_back(*body);
         arrivals found = co_await fetch_arguments(&values, std::move(needed));
         if (found.lost.empty()) {
+            co_await extension::take_output(output);
             result made;
             made.data = *values.front();
             made.fetched = std::move(found.fetched);

@@ -14,6 +14,10 @@ struct failed_input {
 const covey::byte_object* body_of(const payload& value) noexcept;
 /// Returns true if it has returned a large result.
 bool is_stored(const outcome& ended) noexcept;
+/// Gives its large results their digests, on the peer that has them.
+covey::task<void> add_digests(outcome* ended);
+/// Tells the graph that somebody has read these results, so that it refuses recomputed ones that differ.
+covey::task<void> note_read(std::vector<flow_output> outputs);
 
 /// The graph is in this process, so its values only point to their payloads. @{
 std::vector<extension::flow_value> values_of(const result_ptr& ended);

@@ -25,6 +25,7 @@ covey::task<outcome> run_alone(interpreter_pool* pool, task_run attempts, std::v
 covey::task<outcome> answer_call(order what, std::uint64_t gpus, std::vector<covey::byte_object> needed) {
     const covey::task_context& here = co_await covey::get_context();
     covey::service_host& host = covey::service_host::of(here);
+    const bool may_be_recomputed = what.how.retries != 0;
     batches& short_tasks = *host.get<batches>();
     batches::place place{.work = nullptr, .process = nullptr, .was_first = true};
     if (gpus == 0 && needed.empty() && here.deadline == covey::never && short_tasks.suits(what) && what.start.start())
@@ -37,6 +38,7 @@ covey::task<outcome> answer_call(order what, std::uint64_t gpus, std::vector<cov
         attempts.held = std::move(place.held);
         answer = co_await run_alone(host.get<interpreter_pool>().get(), std::move(attempts), std::move(needed));
     }
+    if (may_be_recomputed && is_stored(answer)) co_await add_digests(&answer);
     answer.by = host.calls().self();
     co_return answer;
 }
@@ -69,7 +71,7 @@ covey::stream<outcome> items_of(order what, std::uint64_t gpus, std::vector<cove
     arrivals found = co_await fetch_arguments(&opening.what.inputs, std::move(needed));
     opening.fetched = std::move(found.fetched);
     outcome answer = outcome_of(found.lost);
-    if (found.lost.empty()) answer = co_await opening.run();
+    if (found.lost.empty()) answer = co_await opening.run_once();
     process = std::move(opening.process);
     next.variables = opening.what.variables;
     opening = {};
@@ -123,7 +125,7 @@ covey::task<outcome> task_run::run() {
     const interpreter_kind kind{how.threads, gpus, how.initializer, gpus != 0 ? how.holder : 0};
     const bool is_threaded = pool.has_threaded_tasks() && how.initializer == 0 && how.max_calls == 0;
     if (is_threaded) what.variables.assign(1, "GPUS=" + std::to_string(gpus));
-    for (std::uint32_t losses = 0, crashes = 0;; work = nullptr) {
+    for (;; work = nullptr) {
         const bool is_new = work == nullptr;
         if (is_new) process = is_threaded ? pool.take_threaded() : pool.take_idle(kind);
         if (process == nullptr) process = co_await pool.start(kind, true);
@@ -145,11 +147,16 @@ covey::task<outcome> task_run::run() {
         if (target == 0 || answer.is != status::returned) pool.give_back(std::exchange(process, nullptr));
         if (answer.is == status::stale) continue;  // only an interpreter that has run other tasks says so
         if (answer.is != status::crashed) co_return answer;
-        const std::string text = "the process of " + how.title + " has ended: " + answer.data.bytes;
-        if (how.retries == 0 || (is_loss ? ++losses > how.retries : ++crashes > 1)) co_return failure_of(covey::errc::peer_lost, text);
-        co_await send_warning(what.printer, text + "; it runs again");
-        ++what.attempt;
+        answer.data.bytes = "the process of " + how.title + " has ended: " + answer.data.bytes;
+        if (is_loss) answer.code = covey::errc::peer_lost;
+        co_return answer;
     }
+}
+
+covey::task<outcome> task_run::run_once() {
+    outcome answer = co_await run();
+    if (answer.is == status::crashed) answer = failure_of(covey::errc::peer_lost, answer.data.bytes);
+    co_return answer;
 }
 
 covey::task<outcome> run_function(covey::context& about, order what, std::vector<covey::byte_object> needed) {

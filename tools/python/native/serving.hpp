@@ -12,7 +12,7 @@ covey::task<outcome> run_function(covey::context& about, order what, std::vector
 /// The first item only says whether the generator has been created.
 covey::stream<outcome> run_generator(covey::context& about, order what, std::vector<covey::byte_object> needed);
 
-/// Runs a task in an interpreter of the pool, and again while `retries` allows if that ends.
+/// Runs a task in an interpreter of the pool.
 struct task_run {
     order what;
     std::uint64_t gpus = 0;
@@ -22,7 +22,10 @@ struct task_run {
     job_ptr work{};
     std::unique_ptr<worker_slot> held{};
 
+    /// The outcome is `crashed` if the interpreter ends.
     covey::task<outcome> run();
+    /// The same for a caller that never repeats it, to whom that is a failure.
+    covey::task<outcome> run_once();
 };
 
 covey::task<void> wait_until_set(covey::event* which);

@@ -101,7 +101,14 @@ public:
         if (ended == nullptr) ended = std::make_shared<const result>(std::move(made));
         if (is_news) news->add_failure(ended);
         if (self.m_call->id != 0 && is_stored(*ended)) news->add_stored(self.m_call);
-        if (!self.finish(ended) && is_news) *ended->is_seen = true;
+        // The caller has the small ones among several results, and reads them without the graph.
+        const bool is_partly_read =
+            is_stored(*ended) && std::ranges::any_of(ended->parts, [](const payload& each) { return !body_of(each); });
+        std::vector<flow_output> read;
+        if (is_partly_read) read.push_back(self.m_call->output(0));
+        const bool has_counted = self.finish(ended);
+        if (!has_counted && is_news) *ended->is_seen = true;
+        if (has_counted && is_partly_read) co_await note_read(std::move(read));
     }
 
 private:
@@ -241,6 +248,10 @@ call_ptr session::stop_actor(actor_link& link) {
 }
 
 call_ptr session::kill_actor(const actor_link& link, std::string identity) {
+    for (const std::weak_ptr<call>& each : made_calls().take()) {  // whoever kills it knows why they fail
+        const call_ptr alive = each.lock();
+        if (alive != nullptr && !alive->is_done() && alive->actor.lock() == link.creation) alive->dismiss_failure();
+    }
     link.creation->dismiss_failure();
     link.creation->running.request_stop();
     return start(std::make_shared<call>(), send_kill(link.creation, std::move(identity)));
