@@ -263,7 +263,7 @@ task<result> read_items(request_guard requests, std::optional<position> place, s
     for (foreign::candidates peers(what.options);;) {
         co_await wait_for_inputs(requests->opening.get(), &*inputs, &what, own_objects);
         // That method is const for the runtime, but not for the user.
-        if (to && is_concurrent && covey::detail::is_guarded(here)) co_await covey::detail::permit_effect();
+        if (to && is_concurrent && extension::is_guarded(here)) co_await extension::permit_effect();
         if (to && is_concurrent) items = to.call_with<&instance::generate_concurrently>(what.options, what.what, what.needed);
         if (to && !is_concurrent) items = to.call_with<&instance::generate>(what.options, what.what, what.needed);
         if (!to) items = covey::remote_stream(peers.options(), covey::fn<run_generator>, what.what, what.needed);

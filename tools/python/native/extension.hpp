@@ -42,6 +42,8 @@ using covey::detail::begin_beside;
 using covey::detail::call_returned;
 using covey::detail::call_target;
 using covey::detail::copy_needs;
+using covey::detail::is_guarded;
+using covey::detail::permit_effect;
 using covey::detail::remote_call;
 using covey::detail::request_of;
 using covey::detail::request_ptr;
