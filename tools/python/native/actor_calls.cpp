@@ -3,7 +3,6 @@
 
 #include <covey/actor/names.hpp>
 #include <covey/actor/spawn_actor.hpp>
-#include <covey/call/detail/effects.hpp>
 
 namespace pycovey {
 
