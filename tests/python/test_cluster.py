@@ -185,6 +185,7 @@ def test_an_executor_that_reserves_cpus_is_a_job_in_the_queue(address):
 
         with covey.Executor(2, address={address!r}, cpus=1, volumes={{"data": "results"}}) as executor:
             job = executor.submit(write).result()
+            assert not os.path.exists("data")
             assert executor.submit(len, bytes(20_000_000)).result() == 20_000_000
             assert len(executor.submit(bytes, 20_000_000).result()) == 20_000_000
             listed, = json.loads(subprocess.check_output([{PEERD!r}, "ps", "--json", "--address", {address!r}]))

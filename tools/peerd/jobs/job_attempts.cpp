@@ -81,6 +81,9 @@ job_order job_runner::order_of(const attempt& each) const {
                              {"COVEY_CLUSTER=job-" + token, "COVEY_JOB_ID=" + without_owner(array_of_batch(spec.id)),
                               "COVEY_JOB_TOKEN=" + token, "COVEY_JOB_STORAGE=" + m_setup.storage});
     if (spec.settings.history.instance) order.environment.push_back(instance_variable + ("=" + *spec.settings.history.instance));
+    std::string volumes;
+    for (const auto& [path, name] : spec.settings.volumes) volumes += (volumes.empty() ? "" : "\n") + path;
+    if (!volumes.empty()) order.environment.push_back("COVEY_JOB_VOLUMES=" + volumes);
     order.environment.insert(order.environment.end(), spec.environment.begin(), spec.environment.end());
     if (each.policy.runs_ranks) {
         if (!each.has_main()) add_rendezvous(order.environment, assignment.main_address);

@@ -83,8 +83,8 @@ std::string variable_name(const std::string& variable) {
 void check_job_variable(const std::string& variable) {
     const std::string name = variable_name(variable);
     for (const char* const reserved :
-         {"COVEY_JOB_ID", instance_variable, "COVEY_JOB_TOKEN", "COVEY_JOB_STORAGE", "COVEY_CLUSTER", "COVEY_JOIN", "COVEY_ROLE",
-          "COVEY_BIND", "COVEY_ADVERTISE", "COVEY_KEY_FILE", "COVEY_PEERS", "COVEY_GPUS", "CUDA_VISIBLE_DEVICES"}) {
+         {"COVEY_JOB_ID", instance_variable, "COVEY_JOB_TOKEN", "COVEY_JOB_STORAGE", "COVEY_JOB_VOLUMES", "COVEY_CLUSTER", "COVEY_JOIN",
+          "COVEY_ROLE", "COVEY_BIND", "COVEY_ADVERTISE", "COVEY_KEY_FILE", "COVEY_PEERS", "COVEY_GPUS", "CUDA_VISIBLE_DEVICES"}) {
         if (name == reserved)
             throw_failure(failure_code::bad_argument, "the daemon sets " + name + " for each process of a job; it cannot be overridden");
     }

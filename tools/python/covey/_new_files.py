@@ -11,7 +11,6 @@ import ctypes
 import fcntl
 import os
 import pickle
-import re
 import select
 import stat
 import struct
@@ -58,10 +57,10 @@ def stamp_of(path: str) -> Stamp | None:
     return None
 
 
-def _mount_points() -> set[str]:
-    """Volumes keep their own files."""
-    with open("/proc/self/mountinfo", "rb") as lines:
-        return {os.fsdecode(re.sub(rb"\\(\d{3})", lambda code: bytes([int(code[1], 8)]), line.split()[4])) for line in lines}
+def _volume_folders() -> tuple[str, ...]:
+    """Each ends with a slash. Volumes keep their own files."""
+    paths = os.environ.get("COVEY_JOB_VOLUMES", "").splitlines()
+    return tuple(os.path.join(os.path.abspath(os.path.expanduser(each)), "") for each in paths)
 
 
 class Outbox:
@@ -81,7 +80,7 @@ class Outbox:
         self._stamps: dict[str, Stamp] | None = None  # as the script has the files
         self._replacing: set[str] = set()
         self._deliveries: collections.Counter[str] = collections.Counter()
-        self._mounts: set[str] = set()
+        self._volumes = _volume_folders()
         self.is_used = False  # these two: in an interpreter
         self.opened: dict[str, bool] = {}  # and whether it was emptied
 
@@ -123,7 +122,7 @@ class Outbox:
                 for each in list(entries):
                     if not each.is_dir(follow_symlinks=False):
                         yield each.path
-                    elif each.name != "__pycache__" and each.path not in self._mounts:
+                    elif each.name != "__pycache__" and not f"{each.path}/".startswith(self._volumes):
                         folders.append(each.path)
 
     def _changed_paths(self, known: dict[str, Stamp]) -> Iterator[str]:
@@ -145,7 +144,6 @@ class Outbox:
         """In the worker's process. `is_final` includes the files that are open, or were put off."""
         with self._lock:
             if self._stamps is None:
-                self._mounts = _mount_points()
                 self._stamps = {path: stamp for path in self._walk(self._root) if (stamp := stamp_of(path))}
                 self._replacing = set(self._stamps)
             self._replacing.update(path for path, is_emptied in opened.items() if is_emptied)
@@ -172,7 +170,7 @@ class Outbox:
         def send(part: Part) -> None:
             session.send_to_script(FILE_PART, pickle.dumps(part)).wait(None, False)
 
-        stamp = stamp_of(path)
+        stamp = None if path.startswith(self._volumes) else stamp_of(path)
         part = Part(self._identity, os.getpid(), path[len(self._root) + 1 :], 0, None, 0, path in self._replacing)
         if stamp == stamps.get(path) or (stamp and not is_final and stamp[1] > _MAX_REPEATED_BYTES and self._deliveries[path] >= _MAX_REPEATS):
             return
