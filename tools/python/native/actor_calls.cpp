@@ -3,7 +3,6 @@
 
 #include <covey/actor/names.hpp>
 #include <covey/actor/spawn_actor.hpp>
-#include <covey/call/detail/effects.hpp>
 
 namespace pycovey {
 
@@ -153,6 +152,7 @@ task<result> send_method(call* self, position place, submission what, bool is_co
         if (answer.is != status::lost) break;
         inputs.recompute(answer.lost, co_await covey::get_context());
     }
+    if (!what.inputs.empty()) co_await note_read(what.inputs);
     if (answer.is == status::failed && answer.code == errc::actor_lost) co_await end_lost_actor(to);
     if (host && answer.by && answer.by != host && what.what.how.retries != 0) {
         co_await send_warning(what.what.printer, "an actor has restarted on another host, without its state; " + what.what.how.title +
@@ -255,14 +255,14 @@ task<result> read_items(request_guard requests, std::optional<position> place, s
     if (place) to = co_await place->reach(true);
     const covey::task_context& here = co_await covey::get_context();
     const std::size_t own_objects = what.needed.size();
-    std::optional<extension::flow_inputs> inputs(std::exchange(what.inputs, {}));
+    std::optional<extension::flow_inputs> inputs(what.inputs);
     covey::call_service& calls = *co_await own_calls();
     covey::stream<outcome> items;
     std::optional<outcome> item;
     for (foreign::candidates peers(what.options);;) {
         co_await wait_for_inputs(requests->opening.get(), &*inputs, &what, own_objects);
         // That method is const for the runtime, but not for the user.
-        if (to && is_concurrent && covey::detail::is_guarded(here)) co_await covey::detail::permit_effect();
+        if (to && is_concurrent && extension::is_guarded(here)) co_await extension::permit_effect();
         if (to && is_concurrent) items = to.call_with<&instance::generate_concurrently>(what.options, what.what, what.needed);
         if (to && !is_concurrent) items = to.call_with<&instance::generate>(what.options, what.what, what.needed);
         if (!to) items = covey::remote_stream(peers.options(), covey::fn<run_generator>, what.what, what.needed);
@@ -281,6 +281,7 @@ task<result> read_items(request_guard requests, std::optional<position> place, s
     }
     requests->opening->begun.set();
     place.reset();
+    co_await note_read(std::move(what.inputs));
     what = {};
     inputs.reset();
     for (call_ptr wanted; item && item->is == status::returned;) {
