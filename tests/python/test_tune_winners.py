@@ -103,9 +103,10 @@ def test_reports_without_steps_count_as_those_of_a_command(options, reports):
     assert (best.reports, best.value) == (reports, reports[-1][1])
 
 
-def test_several_reports_without_steps_stop_the_study_unless_a_value_is_returned():
+@pytest.mark.parametrize("first_step", [None, 1])
+def test_several_reports_without_steps_stop_the_study_unless_a_value_is_returned(first_step):
     def fit(x):
-        tune.report(loss=1)
+        tune.report(step=first_step, loss=1)
         tune.report(loss=2)
         return x
 

@@ -52,6 +52,7 @@ TEST_CASE("a number that goes on in another way is refused", "[tune]") {
                                "1e999", "2\u00d710^3", "900ms", "5-fold", "2/10"})
         CHECK_THAT(read_all(std::string("loss ") + number), Catch::StartsWith("printed \"") && Contains("`pattern`"));
     CHECK_THAT(read_all("step 1,000 loss 1", "step"), Contains("printed \"1,000\""));
+    CHECK(read_all("step 2 loss 1, best step 1\nsaved step=2-a.ckpt\nstep 3 loss 4", "step") == " 2:1 3:4");
 }
 
 TEST_CASE("a pattern finds its numbers anywhere in a line, and replaces the usual form", "[tune]") {

@@ -77,8 +77,7 @@ private:
 
     void read_marked(std::string_view line);
     void read_text(std::string_view line);
-    /// Returns the values of a name in a line.
-    std::vector<double> values_in(std::string_view line, const std::string& name, bool is_step);
+    std::vector<printed_number> numbers_in(std::string_view line, const std::string& name, bool is_step) const;
     void add_record(const metric_record& record);
     void observe(std::size_t metric, double value, std::optional<std::int64_t> step, bool may_replace);
     void close_steps(std::size_t metric, bool is_end);

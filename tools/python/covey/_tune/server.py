@@ -66,7 +66,7 @@ class _Relay:
     def _begin_trial(self) -> None:
         self._verdict = b"1"
         self._numbering = Numbering(self._plan.values_per_step)
-        self._has_objective = self._has_other_ranks = False
+        self._has_objective = self._counts_steps = self._has_other_ranks = False
         self._other_names: list[str] = []
 
     def answer(self, listener: socket.socket) -> None:
@@ -95,10 +95,11 @@ class _Relay:
         elif request["rank"] != 0 and not self._plan.combines and "rank" not in self._selected:
             self._has_other_ranks = True
         else:
-            if not self._has_objective and self._plan.metrics[0] in request["values"]:
-                self._has_objective = True
-                if not request["names_step"]:
-                    _say("counts steps")  # so its step 1 does not mean that a restarted trial has started over
+            has_objective = self._plan.metrics[0] in request["values"]
+            self._has_objective |= has_objective
+            if has_objective and not request["names_step"] and not self._counts_steps:
+                self._counts_steps = True
+                _say("counts steps")
             self._other_names = sorted({*self._other_names, *request["values"], *request["others"]})[:_MAX_NAMES]
             self._forward(request)
             self._verdict = sys.stdin.buffer.read(1)

@@ -22,6 +22,16 @@ std::string lacking_step(const std::string& metric) {
            "some out, set `select`";
 }
 
+std::string not_plain(const printed_number& number, const std::string& name) {
+    return "printed " + in_quotes(number.text) + " for " + in_quotes(name) +
+           ", which is no plain number such as 1234.5. If a unit or other text follows the number, describe it with `pattern`";
+}
+
+std::string several_on_line(const std::string& metric) {
+    return "printed several values of " + in_quotes(metric) + " on one line. Say which one counts with `pattern`, such as " +
+           in_quotes("val " + metric + " {" + metric + "}") + ", or with a longer name";
+}
+
 }  // namespace
 
 metric_reader::metric_reader(std::vector<std::string> metrics, std::string step, source from, const metric_rules& rules)
@@ -98,36 +108,29 @@ void metric_reader::read_marked(std::string_view line) {
     }
 }
 
-std::vector<double> metric_reader::values_in(std::string_view line, const std::string& name, bool is_step) {
-    std::vector<printed_number> numbers;
+std::vector<printed_number> metric_reader::numbers_in(std::string_view line, const std::string& name, bool is_step) const {
     bool has_pattern = false;
     for (const std::string& each : m_rules.patterns) {
         if (each.find("{" + name + "}") == std::string::npos) continue;
         has_pattern = true;
-        if (numbers.empty()) numbers = numbers_in_pattern(line, each, name);
+        if (std::vector<printed_number> found = numbers_in_pattern(line, each, name); !found.empty()) return found;
     }
-    if (!has_pattern) numbers = numbers_after(line, name, is_step);
-    std::vector<double> values;
-    for (const printed_number& each : numbers) {
-        if (!each.value) {
-            refuse("printed " + in_quotes(each.text) + " for " + in_quotes(name) +
-                   ", which is no plain number such as 1234.5. If a unit or other text follows the number, describe it with `pattern`");
-        } else if (!values.empty() && !is_same_value(*each.value, values.front()) && (is_step || !is_combining())) {
-            refuse("printed several values of " + in_quotes(name) + " on one line. Say which one counts with `pattern`, such as " +
-                   in_quotes("val " + name + " {" + name + "}") + ", or with a longer name");
-        } else {
-            values.push_back(*each.value);
-        }
-    }
-    return values;
+    return has_pattern ? std::vector<printed_number>() : numbers_after(line, name, is_step);
 }
 
 void metric_reader::read_text(std::string_view line) {
-    for (const double each : values_in(line, m_names.step, true)) m_step = as_step(each) ? as_step(each) : m_step;
+    const std::vector<printed_number> steps = numbers_in(line, m_names.step, true);
+    if (!steps.empty() && as_step(steps.front().value)) m_step = as_step(steps.front().value);
     const auto matches = [line](const selector& each) { return each.matches_line(line); };
     if (!std::all_of(m_rules.selection.begin(), m_rules.selection.end(), matches)) return;
     for (std::size_t i = 0; i < m_series.size(); ++i) {
-        for (const double each : values_in(line, m_names.metrics[i], false)) observe(i, each, m_step, false);
+        const std::vector<printed_number> numbers = numbers_in(line, m_names.metrics[i], false);
+        for (const printed_number& each : numbers) {
+            if (!steps.empty() && !steps.front().value) return refuse(not_plain(steps.front(), m_names.step));
+            if (!each.value) return refuse(not_plain(each, m_names.metrics[i]));
+            if (!is_combining() && !is_same_value(*each.value, *numbers.front().value)) return refuse(several_on_line(m_names.metrics[i]));
+            if (is_combining() || &each == &numbers.front()) observe(i, *each.value, m_step, false);
+        }
     }
 }
 

@@ -31,6 +31,8 @@ class working_copy {
 public:
     /// Adds what the folder lacks. Throws std::system_error.
     void add(const std::filesystem::path& origin, const std::filesystem::path& folder, const program_spec& spec);
+    /// Returns true if the copies are many or large enough to take noticeable time.
+    bool is_costly() const noexcept;
     /// Returns a file or folder that was too big to copy and has changed since, or nothing.
     std::string find_changed_original() const;
     /// Removes all that the trial has left as it was.

@@ -209,6 +209,12 @@ void working_copy::add(const fs::path& origin, const fs::path& folder, const pro
     }
 }
 
+bool working_copy::is_costly() const noexcept {
+    std::uintmax_t bytes = 0;
+    for (const working_file& each : m_added) bytes += each.kind == form::copy ? each.size : 0;
+    return m_added.size() > max_entries / 8 || bytes > max_copied_bytes / 8;
+}
+
 std::string working_copy::find_changed_original() const {
     for (const working_file& each : m_added) {
         if (each.kind == form::too_big && !is_unchanged(m_origin / each.path, each)) return each.path.string();

@@ -72,7 +72,8 @@ void remove_links(const fs::path& folder, const std::string& id) {
     for (const fs::path& each : entries_of(folder)) {
         std::error_code ignored;
         const std::string target = fs::read_symlink(each, ignored).string(), name = each.filename().string();
-        const bool is_best = each.stem() == "best" && (target.starts_with("study-") || target.find("trial-") != std::string::npos);
+        const bool has_best_name = name == "best" || name == "best" + fs::path(target).extension().string();
+        const bool is_best = has_best_name && target.find("trial-") != std::string::npos;
         const bool is_of_other = target.starts_with("study-") && !target.starts_with(study_folder_name(id) + "/");
         if (is_best || (is_of_other && (name.starts_with("trial-") || name == "report.html"))) fs::remove(each, ignored);
     }
