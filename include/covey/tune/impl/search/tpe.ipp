@@ -298,7 +298,8 @@ void tpe_model::observe(const trial_record& finished) {
     if (finished.state != trial_state::failed) {
         const bool has_step = finished.state == trial_state::pruned && !finished.reports.empty();
         added.rank[1] = has_step ? -static_cast<double>(finished.reports.back().step) : 0;
-        added.rank[2] = std::isfinite(finished.value()) ? as_loss(finished.value(), goals[0]) : infinity;
+        const double value = has_step ? finished.reports.back().value : finished.value();
+        added.rank[2] = std::isfinite(value) ? as_loss(value, goals[0]) : infinity;
     }
     m_history.push_back(std::move(added));
 
