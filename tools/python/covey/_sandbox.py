@@ -133,9 +133,9 @@ class Sandbox:
         """Copies a file of up to 1 GiB to this machine."""
         self._wait(self._box.download(path, os.path.abspath(target)))
 
-    def publish(self, port: int) -> str:
-        """Returns an "IP:PORT" on its host that leads to this port inside it. Anyone who can reach that may connect."""
-        return self._wait(self._box.publish(check_count("port", port, 1, 65535))).decode()
+    def publish(self, port: int, address: str = "127.0.0.1:0") -> str:
+        """Returns an "IP:PORT" on its host that leads to this port inside it. With the address "0.0.0.0:0", other hosts can connect too."""
+        return self._wait(self._box.publish(check_count("port", port, 1, 65535), address)).decode()
 
     def stop(self) -> None:
         """Kills its processes, and waits for their end."""

@@ -148,7 +148,8 @@ void bind_processes(nb::module_& m) {
         .def("close_input", [](const py_process& self) { return self.start(await_end(self.started().close_input())); })
         .def("read",
              [](const py_process& self, bool from_errors) {
-                 return self.start(await_piece(from_errors ? self.started().errors() : self.started().output()));
+                 constexpr covey::stream_end end = covey::stream_end::unchecked;  // Python looks at the status itself
+                 return self.start(await_piece(from_errors ? self.started().errors(end) : self.started().output(end)));
              })
         .def("signal", [](const py_process& self, int number) { return self.start(await_end(self.started().signal(number))); })
         .def("wait", [](const py_process& self) { return self.start(await_status(self.started().wait())); })
@@ -179,8 +180,10 @@ void bind_sandboxes(nb::module_& m) {
                           text path) { return use_sandbox(self, [&](box it) { return await_end(it.upload(source, path)); }); })
         .def("download", [](const py_sandbox& self, text path,
                             text target) { return use_sandbox(self, [&](box it) { return await_end(it.download(path, target)); }); })
-        .def("publish", [](const py_sandbox& self,
-                           std::uint16_t port) { return use_sandbox(self, [&](box it) { return await_address(it.publish(port)); }); })
+        .def("publish",
+             [](const py_sandbox& self, std::uint16_t port, text address) {
+                 return use_sandbox(self, [&](box it) { return await_address(it.publish(port, covey::endpoint::parse(address))); });
+             })
         .def("stop", [](const py_sandbox& self) { return use_sandbox(self, [](box it) { return await_end(it.stop()); }); });
 }
 

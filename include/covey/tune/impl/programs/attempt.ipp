@@ -132,7 +132,7 @@ private:
         if (m_spec.has_dialog && !m_process)
             m_preamble = co_await remote(on(m_what.coordinator, {.idempotent = true}), control_fn<serve_preamble>(), m_what.run);
         if (!m_process) co_await watch_host(start_command());
-        m_output.emplace(m_process->output());
+        m_output.emplace(m_process->output(stream_end::unchecked));
     }
 
     task<void> start_command() {
