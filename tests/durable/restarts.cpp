@@ -1,5 +1,6 @@
 // What a restart must not change: failures that were caught, the directory, and what a class serializes.
 #include <covey/durable.hpp>
+#include <covey/durable/type_names.hpp>
 
 #include <call/support.hpp>
 #include <cluster/process.hpp>

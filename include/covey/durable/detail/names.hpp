@@ -5,12 +5,14 @@
 
 #include <string>
 #include <string_view>
+#include <type_traits>
 
 namespace covey::durable::detail {
 
+/// A void result has no names.
 template <class... Ts>
 std::string_view names_of() {
-    return storage::field_names<Ts...>();
+    return storage::field_names<std::conditional_t<std::is_void_v<Ts>, int, Ts>...>();
 }
 
 /// Returns the text to store in place of `recorded`. Throws `suspended` if a name has moved; `what` completes "... was recorded".

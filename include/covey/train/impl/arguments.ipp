@@ -12,7 +12,8 @@ namespace covey::train::detail {
 
 COVEY_INLINE recorded_argument record_function(const std::type_info& name) {
     std::string text = covey::detail::demangle(name.name());
-    text.erase(std::min(text.size(), text.rfind("(covey::train::session&")));
+    // The demangler writes "function_name<&NAME>" or "function_name<&(NAME(PARAMETERS))>".
+    text.erase(std::min(text.size() - 1, text.rfind("(covey::train::session&")));
     text.erase(0, text.find('&') + 1);
     if (text.starts_with('(') && !text.starts_with("(anonymous")) text.erase(0, 1);
     return {"the function", fnv1a(text), text};
