@@ -11,8 +11,8 @@ from lazy_pytest import pytest
 
 pytestmark = pytest.mark.unsanitized
 
-effects = []
-broken = set()
+effects: list[str] = []
+broken: set[str] = set()
 
 
 class DeclinedError(Exception):

@@ -60,5 +60,5 @@ def digest_of(value: Any, is_exact: bool = False, opaque: tuple[str, ...] = ()) 
         recipe = copyreg.dispatch_table[kind](value) if kind in copyreg.dispatch_table else value.__reduce_ex__(4)
     if isinstance(recipe, str):
         return _joined("name", [recipe.encode()])
-    items = [list(each or ()) for each in recipe[3:5]]
+    items: list[list[Any]] = [list(each or ()) for each in recipe[3:5]]
     return _joined("object", map(of_part, [*recipe[:3], *items]))
