@@ -9,6 +9,7 @@
 
 namespace covey::durable::detail {
 
+/// A void result has no names.
 template <class... Ts>
 std::string_view names_of() {
     return storage::field_names<std::conditional_t<std::is_void_v<Ts>, int, Ts>...>();  // neither has names
