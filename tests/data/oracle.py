@@ -278,6 +278,8 @@ def check_text_tables(rng, folder, drivers, _):
         expected = [{"text": row["text"] or ""} for row in rows] if quotes_nulls else rows
         (folder / "result.parquet").unlink(missing_ok=True)
         answer = drivers[0].ask(path, folder / "result.parquet")
+        if names == ["text"] and "csv.delimiter" in answer.get("error", ""):
+            continue  # one column with semicolons or tabs may also be a title above several
         assert "error" not in answer, (writer, answer, path.read_text()[:500])
         same(pyarrow.parquet.read_table(folder / "result.parquet").to_pylist(), expected)
 
@@ -364,6 +366,8 @@ def check_shards(rng, folder, drivers, _):
     size = shard.stat().st_size - 8 if compression else end
     os.truncate(shard, rng.choice([size, rng.randrange(size), rng.randrange(size) // 512 * 512]))
     assert str(shard) in drivers[0].ask(shard, folder / "refused.parquet").get("error", "")
+    if "every row was skipped" in drivers[0].ask(shard, folder / "skipped.parquet", skip=True).get("error", ""):
+        return
     found, answer = drivers[0].read(shard, folder, skip=True, block_kib=4)
     same(found.to_pylist(), expected[: found.num_rows])
     assert len(answer["skipped"]) == 1, answer

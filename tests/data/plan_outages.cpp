@@ -436,7 +436,7 @@ struct nightly_fixture : fixture {
 };
 
 TEST_CASE_METHOD(nightly_fixture, "an append stops after a load or a change of plan until the user chooses", "[data]") {
-    const auto asks = Contains("`new_files_only`") && Contains("`feed`");
+    const auto asks = Catch::Matches(".*`new_files_only`.*`feed`.*");
     for (const data::write_options& first : {data::write_options{}, {.resume = true}, {.append = true}}) {
         fs::remove_all(out);
         fs::remove_all(in);
@@ -492,7 +492,8 @@ TEST_CASE_METHOD(nightly_fixture, "an append knows its files by path and content
     folder.write("in/a/quiet too.csv", "value,key\n");
     CHECK(write(plan(0)).empty());
     for (const int value : {2, 3}) {
-        CHECK_THAT(write(data::read(strings{in, add("b", value, "copy")})), Contains("copy.csv") && Contains("under another path"));
+        CHECK_THAT(write(data::read(strings{in, add("b", value, "copy")}).filter(data::col("value") > 0)),
+                   Contains("copy.csv") && Contains("under another path"));
     }
     fs::remove_all(in + "/b");
     add("a", 4);
@@ -538,7 +539,7 @@ TEST_CASE_METHOD(nightly_fixture, "an append records neither the files that its 
             data::read(folder.write(std::to_string(next) + ".csv", "value\n1\n2\n3\n10\n" + std::to_string(20 * next) + "\n"));
         const auto joined = feed("a").join(lookup, "value").select("value").as<std::int64_t>();
         current.down[1] = {next == 1 ? 10 : 0};
-        add("a", 10);
+        folder.write("in/a/10.csv", "value,key\n10," + std::string(1000, 'k') + "\n");  // so that the lookup is the smaller side
         CHECK_THAT(write(joined.map(covey::fn<ask>, std::size_t{1}).skip_errors().as<data::batch>()), !Contains("cannot"));
     }
     CHECK(stored() == numbers{1, 2, 3, 10});

@@ -257,7 +257,7 @@ TEST_CASE("JSON types come from the whole file", "[data]") {
                                                           R"({"v":"n/a"})"
                                                           "\n"
                                                           R"({"v" : [1, {"v":"}"}] })");
-    CHECK_THAT(outcome(peers, data::read(mixed)), Contains("line 2") && Contains("column_types"));
+    CHECK(outcome(peers, data::read(mixed).select("v")) == R"(v: string = 1.50; n/a; [1, {"v":"}"}])");
     CHECK(outcome(peers, data::read(mixed, {.column_types = "v=string"}).with_column("w", col("w").field("v"))) ==
           R"(v: string, w: int64 = 1.50|1; n/a|null; [1, {"v":"}"}]|null)");
     const std::string escaped = folder.write("escaped.jsonl", "{\"caf\\u00e9\":1}\n{\"caf\\u00e9\":NaN}\n{\"caf\\u00e9\":\"a\"}\n");

@@ -15,6 +15,7 @@
 #include <cmath>
 #include <functional>
 #include <limits>
+#include <span>
 #include <utility>
 
 namespace covey::data::detail {
@@ -78,6 +79,15 @@ public:
         const auto* const groups = group_ids.array()->GetValues<std::uint32_t>(1);
         const bool has_nulls = values != nullptr && values->null_count() != 0;
         std::int64_t* const counts = m_counts.data();
+        if (!has_nulls && m_counts.size() <= 8 && group_ids.length() <= UINT32_MAX) {  // a vectorized pass for each group is faster
+            const std::span all(groups, static_cast<std::size_t>(group_ids.length()));
+            for (std::uint32_t group = 0; group < m_counts.size(); ++group) {
+                std::uint32_t count = 0;
+                for (const std::uint32_t each : all) count += each == group ? 1 : 0;
+                counts[group] += count;
+            }
+            return;
+        }
         for (std::int64_t row = 0, length = group_ids.length(); row < length; ++row)
             counts[groups[row]] += has_nulls && values->IsNull(row) ? 0 : 1;
     }

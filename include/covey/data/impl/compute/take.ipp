@@ -5,6 +5,7 @@
 #include <covey/data/detail/types.hpp>
 
 #include <limits>
+#include <numeric>
 #include <span>
 
 namespace covey::data::detail {
@@ -18,10 +19,27 @@ array_ptr take_fixed(const arrow::Array& values, std::span<const Index> rows, ar
     return arrow::MakeArray(arrow::ArrayData::Make(values.type(), std::ssize(rows), {nullptr, taken}, 0));
 }
 
+/// Returns null unless each text is one byte, as flags are.
+template <class Index>
+array_ptr take_letters(const arrow::BinaryArray& values, std::span<const Index> rows, arrow::MemoryPool* pool) {
+    const std::int32_t* const starts = values.raw_value_offsets();
+    if (values.total_values_length() != values.length() || std::ssize(rows) > values.length() || std::ssize(rows) < values.length() / 4)
+        return nullptr;
+    std::int32_t excess = 0;
+    for (std::int64_t i = 0, length = values.length(); i < length; ++i) excess |= starts[i + 1] - starts[i] - 1;
+    if (excess != 0) return nullptr;
+    const std::shared_ptr<arrow::Buffer> offsets = value_of(arrow::AllocateBuffer((std::ssize(rows) + 1) * 4, pool));
+    std::iota(offsets->mutable_data_as<std::int32_t>(), offsets->mutable_data_as<std::int32_t>() + rows.size() + 1, 0);
+    const std::shared_ptr<arrow::Buffer> taken = value_of(arrow::AllocateBuffer(std::ssize(rows), pool));
+    std::ranges::transform(rows, taken->mutable_data(), [from = values.raw_data() + starts[0]](Index row) { return from[row]; });
+    return arrow::MakeArray(arrow::ArrayData::Make(values.type(), std::ssize(rows), {nullptr, offsets, taken}, 0));
+}
+
 /// Returns null if the result is too large for 32-bit offsets.
 template <class Index>
 array_ptr take_texts(const arrow::BinaryArray& values, std::span<const Index> rows, arrow::MemoryPool* pool) {
     constexpr std::int32_t short_bytes = 32;  // copied whatever the length, if both buffers have that many left
+    if (array_ptr letters = take_letters(values, rows, pool)) return letters;
     const std::shared_ptr<arrow::Buffer> offsets = value_of(arrow::AllocateBuffer((std::ssize(rows) + 1) * 4, pool));
     const std::int32_t* const starts = values.raw_value_offsets();
     auto* const new_starts = offsets->mutable_data_as<std::int32_t>();

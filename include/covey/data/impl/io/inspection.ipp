@@ -114,13 +114,14 @@ public:
     void add(const std::string& file, const arrow::Schema& own) {
         const arrow::Schema earlier(m_fields);
         for (auto field : own.fields()) {
-            if (const type_ptr type = fixed_type(field->name()); type != nullptr && !m_is_csv && !m_is_json)
-                field = arrow::field(field->name(), type);
+            const type_ptr fixed = fixed_type(field->name());
+            if (fixed != nullptr && !m_is_csv && !m_is_json) field = arrow::field(field->name(), fixed);
+            const bool has_own_type = !m_is_csv && fixed == nullptr;
             int index = earlier.GetFieldIndex(field->name());
             if (index < 0) {
                 index = find_column(earlier, field->name());
                 const bool is_another = index >= 0 && (own.GetFieldIndex(earlier.field(index)->name()) >= 0 ||
-                                                       (!m_is_csv && !go_together(earlier.field(index)->type(), field->type())));
+                                                       (has_own_type && !go_together(earlier.field(index)->type(), field->type())));
                 if (is_another) index = -1;
             }
             if (index >= 0) {
