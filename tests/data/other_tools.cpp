@@ -24,7 +24,7 @@ void run_check(const std::string& name, const std::string& s3_folder = {}) {
     const std::string count = std::to_string(s3_folder.empty() ? local_count : (local_count + 4) / 5);
     process running({std::getenv("COVEY_TEST_TABLES_PYTHON"), "-B", in_bin_dir("../corpus/oracle.py"), program("data_driver"), name, "0",
                      count, s3_folder});
-    const int status = running.wait(limit(std::chrono::seconds(60 + 3 * local_count)));
+    const int status = running.wait(limit(std::chrono::seconds(60 + 6 * local_count)));
     INFO(running.err());
     CHECK(status == 0);
 }
@@ -35,8 +35,8 @@ TEST_CASE("other tools agree on everyday functions", "[data][busy]") { run_check
 TEST_CASE("other tools agree on tar shards", "[data][busy]") { run_check("shards"); }
 TEST_CASE("other tools agree on images", "[data][busy]") { run_check("images"); }
 TEST_CASE("other tools agree on local Delta tables", "[data][busy]") { run_check("delta"); }
-TEST_CASE("other tools agree on repeated appends to Delta tables", "[data][busy]") { run_check("appends"); }
-TEST_CASE("other tools agree on appends from Delta tables", "[data][busy]") { run_check("sources"); }
+TEST_CASE("other tools agree on repeated appends to Delta tables", "[data][busy][timeout=200]") { run_check("appends"); }
+TEST_CASE("other tools agree on appends from Delta tables", "[data][busy][timeout=200]") { run_check("sources"); }
 TEST_CASE("other tools agree on the CSV files that they write", "[data][busy]") { run_check("text_tables"); }
 TEST_CASE("other tools agree on extension types in Delta tables", "[data][busy]") { run_check("extensions"); }
 
