@@ -1,4 +1,4 @@
-"""An argument that satisfies its annotation arrives as in 0.5."""
+"""An argument that satisfies its annotation arrives unchanged."""
 
 from collections.abc import Iterable
 from pathlib import Path

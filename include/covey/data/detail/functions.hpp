@@ -1,7 +1,7 @@
 // Adapts users' functions and classes to batch_function and batch_model.
 #pragma once
 
-#include <covey/actor/detail/hooks.hpp>
+#include <covey/actor/hooks.hpp>
 #include <covey/call/result.hpp>
 #include <covey/data/detail/plan.hpp>
 #include <covey/data/rows.hpp>
@@ -289,7 +289,7 @@ template <class Class, auto M>
 struct model_adapter final : batch_model {
     template <class... Args>
     explicit model_adapter(std::in_place_t, Args&&... args) : object(std::forward<Args>(args)...) {
-        static_assert(covey::detail::check_hooks<Class, false>());
+        static_assert(covey::check_wrapped_hooks<Class>());
     }
 
     template <class Hook>

@@ -1,5 +1,5 @@
 #include <covey/actor/names.hpp>
-#include <covey/call/detail/effects.hpp>
+#include <covey/call/remote.hpp>
 #include <covey/call/service_host.hpp>
 #include <covey/durable/detail/collection.hpp>
 #include <covey/durable/detail/collection_server.hpp>

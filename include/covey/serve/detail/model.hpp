@@ -1,7 +1,7 @@
 // The user's object without its type, and how another peer constructs it.
 #pragma once
 
-#include <covey/actor/detail/hooks.hpp>
+#include <covey/actor/hooks.hpp>
 #include <covey/call/context.hpp>
 #include <covey/serve/detail/protocol.hpp>
 #include <covey/task/stream.hpp>
@@ -61,7 +61,7 @@ concept checks_health = requires(T& object) { object.check_health(); };
 
 template <class T>
 struct model_of final : model {
-    static_assert(covey::detail::check_hooks<T, false>());
+    static_assert(covey::check_wrapped_hooks<T>());
 
     template <class... Args>
     explicit model_of(std::in_place_t, Args&&... args) : object(std::forward<Args>(args)...) {}

@@ -66,4 +66,4 @@ class Work:
 
 
 class Overrides(dict[str, Any]):
-    """A call's options. Stored calls name this class. A replica of 0.5 lacks its module, by which the caller recognizes that release."""
+    """A call's options. Stored calls name this class."""
