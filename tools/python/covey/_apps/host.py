@@ -50,7 +50,7 @@ def has_host() -> bool:
 def ask(request: Mapping[str, str], code: str = "unreachable", timeout: int = _ANSWER_S) -> Any:
     """Raises an Error with `code` if the daemon fails or is silent for `timeout` seconds."""
     if not has_host():
-        raise error_for("too_old", f"this replica's daemon is too old for {request['verb']}", "upgrade its peerd")
+        raise error_for(code, f"{request['verb']} needs a replica's daemon", "call it in a function that peerd runs")
     name, _, secret = os.environ[_SOCKET].partition(" ")
     try:
         with socket.socket(socket.AF_UNIX) as link, link.makefile("rb") as reader:
@@ -133,8 +133,6 @@ def commit_for_outcome() -> None:
     """Returns when the volumes have all that was written so far, or raises CommitError. Calls that end together share a commit."""
     if not this.written_volumes:
         return
-    if not has_host():
-        return tell_everyone(f"app {os.environ['COVEY_APP']}: a call counts as done before its files are committed; upgrade peerd")
     ended = time.monotonic()
     with _committing:
         for attempt in range(1, _COMMIT_ATTEMPTS + 1):
