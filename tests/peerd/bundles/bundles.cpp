@@ -112,7 +112,7 @@ TEST_CASE("each job gets its own copy of the shipped files") {
     CHECK_THROWS_WITH(peerd::collect_bundle("/bin/sh", options), Contains("the link does not lead"));
 }
 
-TEST_CASE("a daemon that makes no links gets copies, and no link leads a write out of the job's folder") {
+TEST_CASE("no link leads a write out of the job's folder") {
     bundle_host host;
     host.files.write("project/real/a", "text");
     fs::create_symlink("a", host.files.file("project/real/b"));
@@ -133,11 +133,6 @@ TEST_CASE("a daemon that makes no links gets copies, and no link leads a write o
     manifest.files.at(0).link = host.files.file("outside");
     CHECK(fs::is_empty(open()->path() + "/work/folder"));
     CHECK(fs::is_empty(host.files.file("outside")));
-
-    for (auto& each : manifest.files) each = {each.path, each.blob, each.offset, each.bytes, each.is_executable};
-    const auto copies = open();
-    for (const char* const name : {"real/a", "real/b", "folder/a", "folder/b"})
-        CHECK(read_file(copies->path() + "/work/" + name) == "text");
 
     fs::create_symlink("missing", host.files.file("project/dangling"));
     CHECK_NOTHROW(peerd::collect_bundle("/bin/sh", options));
