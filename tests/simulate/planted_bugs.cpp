@@ -123,6 +123,7 @@ task<int> waits_for_the_dead(peer* self) {
         co_await covey::schedule_after(100ms);
         answers = co_await box.call<&mailbox::count>();
     }
+    co_await covey::schedule_after(20s);  // a call that is lost only during the job's end would fail the job
     co_return 0;
 }
 

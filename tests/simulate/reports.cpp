@@ -60,12 +60,17 @@ struct cell {
     int add() { return ++value; }
 };
 
+/// Its restarts meet no documented limit, which would tell failures of one cause apart.
+struct stateless {
+    static constexpr bool keeps_own_state = true;
+};
+
 /// Fails if it has lost peer-1, which has the actor, or peer-2, which is its voter.
 task<int> need_two_peers(peer* self) {
     const std::vector<peer_id> voters{id_of(*self, "peer-2")};
     const actor_options options{.target = id_of(*self, "peer-1"), .name = "cell", .voters = voters};
     try {
-        co_await timeout(spawn_actor<cell>(options), 5s);
+        co_await timeout(spawn_actor<stateless>(options), 5s);
     } catch (const error&) {
         co_return 0;
     }

@@ -126,6 +126,10 @@ public:
     /// Returns the objects, actors and resources that stay held for minutes after the job has returned. A named actor and a call that
     /// still runs may hold anything, so there is no answer while one exists.
     std::string wait_until_released() {
+        // Unlike real peers, these stay, and a keeper drops an outdated record only when it tries to restart the actor.
+        for (const job_process& each : processes) {
+            if (each.runs()) each.self->services().get<covey::detail::job_membership>()->is_over = false;
+        }
         std::string held;
         for (const time_point limit = sim.now() + m_options->max_fault_length + std::chrono::minutes(5); sim.now() < limit;) {
             held.clear();
