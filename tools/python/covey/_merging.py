@@ -140,7 +140,8 @@ class Insides(NamedTuple):
             if (token := _tokens.pop(own, None)) is not None:
                 with contextlib.suppress(ValueError):  # another thread has set it
                     own.reset(token)
-            _tokens.update({own: own.set(each) for each in insides})
+            for each in insides:  # none if it has no value
+                _tokens[own] = own.set(each)
         elif _registries.is_dispatcher(own):
             _registries.repeat([(own, "register", *each) for each in insides])
         return own

@@ -52,7 +52,8 @@ def fetch(part: Part) -> bytes:
     """In an interpreter."""
     if not isinstance(part, int):
         return part
-    data = _fetched[part] = _fetched.pop(part) if part in _fetched else _proxy.request("code", part)[0]
+    data: bytes = _fetched.pop(part) if part in _fetched else _proxy.request("code", part)[0]
+    _fetched[part] = data
     while len(_fetched) > 1 and sum(map(len, _fetched.values())) > _MAX_FETCHED_BYTES:
         del _fetched[next(iter(_fetched))]
     return data
