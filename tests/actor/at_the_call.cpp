@@ -204,7 +204,8 @@ TEST_CASE("a borrowed argument is read in place", "[actor]") {
     std::string text(100'000, 'a');
     task<char> calling = remote(on(peers.id(1)), fn<first_of>, borrowed(text));
     text.front() = 'b';
-    CHECK(peers[0].run(std::move(calling)) == 'b');
+    const char seen = peers[0].run(std::move(calling));
+    CHECK(seen == 'b');
     CHECK(*peers[0].run(peers[0].run(put(borrowed(text))).get()) == text);
 }
 

@@ -222,6 +222,7 @@ task<void> push_slowly(int id) {
 
 task<int> push_each_once(peer& /*self*/) {
     std::vector<task<void>> calls;
+    calls.reserve(8);
     for (int id = 0; id < 8; ++id) calls.push_back(ignore_loss(remote(fn<push_slowly>, id)));
     co_await when_all(std::move(calls));
     const auto items = co_await durable::queue<int>::open("items");

@@ -7,6 +7,7 @@
 
 #include <unistd.h>
 
+#include <algorithm>
 #include <array>
 #include <map>
 #include <mutex>
@@ -81,12 +82,11 @@ task<void> require_shared(std::string location) {
     for (const peer_id each : peers) asking.push_back(ask_peer(each, location, key, directory, known.get()));
     const std::vector<std::string> answers = co_await when_all(std::move(asking));
     co_await root.remove(key);
-    for (const std::string& other : answers) {
-        if (other.empty()) continue;
-        const char* const remedy = location.empty() ? "start all daemons with the same `--storage`" : "use a shared directory or S3";
-        throw storage::storage_error("cannot keep durable data in " + directory + ": another peer of this job has its own " + other + "; " +
-                                     remedy + ", or set `allow_unshared` if only this host will ever open it");
-    }
+    const auto other = std::ranges::find_if(answers, [](const std::string& each) { return !each.empty(); });
+    if (other == answers.end()) co_return;
+    const char* const remedy = location.empty() ? "start all daemons with the same `--storage`" : "use a shared directory or S3";
+    throw storage::storage_error("cannot keep durable data in " + directory + ": another peer of this job has its own " + *other + "; " +
+                                 remedy + ", or set `allow_unshared` if only this host will ever open it");
 }
 
 }  // namespace
