@@ -64,7 +64,7 @@ inline task<job_end_answer> serve_job_end(peer_id caller, shutdown_step step) {
     const std::optional<peer_id> main = here.peer->main_peer();
     job_end_answer answer;
     answer.outlives_job = !membership.follows_main || (main && *main != caller);
-    if (answer.outlives_job || !main) co_return answer;
+    if (answer.outlives_job) co_return answer;  // a short job can end before this peer has noted its main peer
     membership.was_asked = true;
     answer.report = apply_job_end_step(calls, step);
     co_return answer;
