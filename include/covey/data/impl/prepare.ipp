@@ -346,7 +346,9 @@ private:
         bound_branches right;
         if (right_set == nullptr) {
             right = co_await bind_stage(right_stage);
-            if (left_set == nullptr && may_send_right && (!may_send_left || is_right_smaller(left, right, m_run->layout.sizes)))
+            const bool retries_rows = std::ranges::any_of(left, [](const bound_branch& each) { return !each.gaps.empty(); });
+            const bool keeps_left = !may_send_left || retries_rows;
+            if (left_set == nullptr && may_send_right && (keeps_left || is_right_smaller(left, right, m_run->layout.sizes)))
                 right_set = co_await store(right_stage, &right);
         }
         if (right_set != nullptr) {
