@@ -304,8 +304,9 @@ inline delta_snapshot read_snapshot(const location& table, const delta_log& log,
     delta_snapshot snapshot(table);
     std::int64_t version = -1;
     if (const auto later = log.checkpoints.upper_bound({wanted, INT64_MAX}); later != log.checkpoints.begin()) {
-        version = std::prev(later)->first.first;
-        for (const auto& [number, part] : std::prev(later)->second) snapshot.apply_checkpoint(part);
+        const auto newest = std::prev(later);
+        version = newest->first.first;
+        for (const auto& [number, part] : newest->second) snapshot.apply_checkpoint(part);
     }
     while (version < wanted) {
         const auto commit = log.commits.find(++version);
