@@ -206,8 +206,8 @@ TEST_CASE("a serving peer runs what the main one sends and ends with it", "[peer
     program server({"--covey-serve", "--covey-join", address, "--covey-join", "127.0.0.1:1"});  // nobody listens at the second
     CHECK(main_peer.wait() == 42);
     CHECK(server.wait() == 0);
-    INFO(server.err);
-    CHECK(server.err.empty());
+    // The second seed may refuse before the first has answered.
+    CHECK_THAT(server.err, Catch::Matches(R"((covey: warning: seed 127\.0\.0\.1:1 cannot be reached.*\n)*)"));
 }
 
 TEST_CASE("a serving peer whose main one is killed ends with 1", "[peer][run][waits]") {
