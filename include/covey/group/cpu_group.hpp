@@ -64,7 +64,7 @@ public:
         co_return cpu_group(co_await detail::form_group(std::move(name), static_cast<std::uint32_t>(ranks), nullptr, limit));
     }
     /// The next epoch: of all ranks that still live and have not left, each of which must await this, and of peers that are joining by then.
-    /// `g = co_await g.again();` Ranks are numbered anew. In a job with one main peer, only its side of a partition forms the epoch, and a
+    /// `g = co_await g.again();` Ranks are renumbered. In a job with one main peer, only its side of a partition forms the epoch, and a
     /// rank that was left out gets errc::group_broken.
     task<cpu_group> again(time_span limit = std::chrono::seconds(30)) const {
         co_return cpu_group(co_await detail::form_group(m_state->name(), 0, m_state, limit));

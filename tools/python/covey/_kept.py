@@ -1,6 +1,6 @@
 """The script's globals and classes that an interpreter has received, and when its tasks start from the script's values again.
 
-Nothing is undone. To start again, this module forgets the digest of a value, so that the next call that uses it loads it anew.
+Nothing is undone. To start again, this module forgets the digest of a value, so that the next call that uses it loads it again.
 """
 
 import inspect

@@ -248,7 +248,7 @@ call_ptr session::stop_actor(actor_link& link) {
 }
 
 call_ptr session::kill_actor(const actor_link& link, std::string identity) {
-    for (const std::weak_ptr<call>& each : made_calls().take()) {  // whoever kills it knows why they fail
+    for (const std::weak_ptr<call>& each : made_calls().take()) {  // the killer knows why they fail
         const call_ptr alive = each.lock();
         if (alive != nullptr && !alive->is_done() && alive->actor.lock() == link.creation) alive->dismiss_failure();
     }

@@ -294,7 +294,7 @@ COVEY_INLINE task<std::optional<name_record>> names::claim_orphan(std::shared_pt
     bool is_granted = true;
     for (std::size_t i = 0; i < said.size(); ++i) {
         claim_answer& each = said[i];
-        // He has missed that the holder, whom he sees, does not have it any more.
+        // The caller has missed that the holder it sees no longer has the actor.
         const bool is_behind = !each.is_granted && each.known.is == name_answer::state::held && each.known.held == last.held;
         if (is_behind && last.vacant != name_record::vacancy::none)
             static_cast<void>(co_await remote(on(keepers[i], {.deadline = limit_for_record(std::chrono::seconds(1), last)}),
