@@ -62,7 +62,8 @@ def test_a_function_sees_the_current_values_of_its_variables():
             return -x
         assert scaled.remote(1).result() == -3
         closures()
-        assert covey.remote(lambda x: table.append(x) or len(table)).map(range(5)) == [len(table) + each for each in range(1, 6)]
+        sizes = covey.remote(lambda x: table.append(x) or len(table)).map(range(5))
+        assert sorted(sizes) == [len(table) + each for each in range(1, 6)]  # the calls of a map start in any order
     """)
     assert not done.stderr
 

@@ -240,7 +240,7 @@ def test_the_methods_of_an_object_keep_their_model():
         embed = covey.remote(lambda corpus: corpus.embed())
         assert len(set(embed.map([covey.put(Corpus()), covey.put(Corpus())] * 3))) == 1
         rate = 2
-        assert embed.remote(covey.put(Corpus())).result()[1] == 2 and embed.map([covey.put(Table())] * 3) == [[3], [3, 4], [3, 4, 5]]
+        assert embed.remote(covey.put(Corpus())).result()[1] == 2 and sorted(embed.map([covey.put(Table())] * 3)) == [[3], [3, 4], [3, 4, 5]]
     """)
 
 
