@@ -12,7 +12,7 @@ STEPS = 100
 CHECKPOINT = Path("out/checkpoint.txt")  # the last step whose model and optimizer are saved completely
 
 # [join]
-accelerator = Accelerator(cpu=not torch.cuda.is_available())
+accelerator = Accelerator()
 # [/join]
 rank, size = accelerator.process_index, accelerator.num_processes
 

@@ -45,8 +45,8 @@ def check_collectives():
 @pytest.mark.usefixtures("two_workers")
 def test_ranks_have_their_variables_and_collectives():
     with covey.Gang(Rank, 3) as gang:
-        names = "RANK", "LOCAL_RANK", "WORLD_SIZE", "LOCAL_WORLD_SIZE", "GLOO_SOCKET_IFNAME"
-        assert gang.run.remote(lambda: [os.environ[each] for each in names]).result() == [[n, n, "3", "3", "lo"] for n in "012"]
+        names = "RANK", "LOCAL_RANK", "WORLD_SIZE", "LOCAL_WORLD_SIZE", "GLOO_SOCKET_IFNAME", "ACCELERATE_USE_CPU"
+        assert gang.run.remote(lambda: [os.environ[each] for each in names]).result() == [[n, n, "3", "3", "lo", "true"] for n in "012"]
         assert gang.run.remote(check_collectives).result() == [0, 1, 2]
         assert gang[1].run.remote(covey.context).result()[2:] == ({"cores": 0.25}, "Rank", 1, 3)
         pids = covey.get(gang.run.remote(os.getpid))

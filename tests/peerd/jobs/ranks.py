@@ -32,6 +32,8 @@ def check_layout(output, counts, start=0):
                     "TORCH_NCCL_ASYNC_ERROR_HANDLING": 1,
                     "TORCHELASTIC_RUN_ID": ranks[0]["TORCHELASTIC_RUN_ID"]}
         assert {name: each[name] for name in expected} == {name: str(value) for name, value in expected.items()}
+        if not any(Path("/dev", name).exists() for name in ("nvidiactl", "kfd", "dxg")):
+            assert each.get("ACCELERATE_USE_CPU") == ("true" if len(places) > 1 else None)
         assert "COVEY_JOIN" not in each and int(each["OMP_NUM_THREADS"]) >= 1
     return ranks
 

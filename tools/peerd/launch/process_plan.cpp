@@ -17,6 +17,18 @@ namespace peerd {
 
 namespace {
 
+/// Returns true if this host has a GPU of NVIDIA or AMD that is not hidden from the program, or a device for machine learning.
+bool sees_accelerator(const program& what) {
+    const auto has_any = [](std::initializer_list<const char*> devices) {
+        return std::ranges::any_of(devices, [](const char* each) { return access(each, F_OK) == 0; });
+    };
+    const char* const inherited = std::getenv("CUDA_VISIBLE_DEVICES");
+    const std::string visible =
+        what.gpus.value_or(value_in(what.environment, "CUDA_VISIBLE_DEVICES").value_or(inherited != nullptr ? inherited : "all"));
+    return (!visible.empty() && has_any({"/proc/driver/nvidia", "/dev/nvidiactl", "/dev/kfd", "/dev/dxg"})) ||
+           has_any({"/dev/accel", "/dev/accel0", "/dev/neuron0", "/dev/davinci_manager"});
+}
+
 /// Derives the variables of one process. Those that come later replace earlier ones.
 class process_description {
 public:
@@ -35,6 +47,8 @@ public:
         name_network_interface(m_made, !bound.empty() && bound != "0.0.0.0" && bound != "[::]" ? bound : m_plan.own_host(), is_rank);
         m_made.environment.insert(m_made.environment.end(), m_plan.base.environment.begin(), m_plan.base.environment.end());
         add_host_nccl_settings(m_made);
+        // Without this, Accelerate does not connect ranks on CPUs, and each trains its own model.
+        if (is_rank && m_order.peers > 1 && !sees_accelerator(m_made)) m_made.defaults.emplace_back("ACCELERATE_USE_CPU=true");
         m_made.detached = m_plan.is_hosted || m_number != 0;
         if (m_plan.is_main(m_number)) {
             m_made.reports_address = true;

@@ -97,6 +97,7 @@ def become_rank(description: Description) -> None:
     os.environ.update(variables)
     Rank.gang, Rank.number, Rank.count = description.gang, int(variables["RANK"]), int(variables["WORLD_SIZE"])
     if not gpus and description.visible_gpus != "host":
+        os.environ.setdefault("ACCELERATE_USE_CPU", "true")  # otherwise Accelerate does not connect the ranks
         return
     places = _exchange(own)
     if not description.visible_gpus and not gpus % 1 and not any(gpu.startswith("MIG-") for each in places for gpu in each.gpus):

@@ -43,6 +43,7 @@ if rank == 0:
 else:
     links = [connect()]
     links[0].recv(1)
-names = ("RANK", "WORLD_SIZE", "ROLE_", "GROUP_", "LOCAL_", "MASTER_", "TORCH", "CUDA_", "GLOO_", "NCCL_", "OMP_", "COVEY_JOIN", "PYTHONUNB")
+names = ("RANK", "WORLD_SIZE", "ROLE_", "GROUP_", "LOCAL_", "MASTER_", "TORCH", "CUDA_", "GLOO_", "NCCL_", "OMP_", "COVEY_JOIN", "PYTHONUNB",
+         "ACCELERATE_")
 sys.stdout.write(json.dumps({name: value for name, value in os.environ.items() if name.startswith(names)} | {"pid": os.getpid()}) + "\n")
 exec(" ".join(sys.argv[1:]))  # noqa: S102
