@@ -142,9 +142,16 @@ TEST_CASE("the best checkpoint of a command is kept, whether it saves or prints 
                             "test $i != 4 || exit 1; done");
     const tune::results found =
         on.run({.trials = 1, .retry_failed = 1}, what.step("epoch").checkpoints("out/at-{step}").keep_checkpoints(2));
-    CHECK(summary(found.trials().at(0)) == "complete value 2 1:5 2:nan 3:1 4:4 5:3 6:2");
+    CHECK(summary(found.trials().at(0)) == "complete value 1 1:5 2:nan 3:1 4:4 5:3 6:2");
     CHECK(read_file(on.record(0, ".best/state")) == "3\n");
     CHECK((count_files(on.file(0, "out")) == 2 && fs::exists(on.file(0, "out/at-06"))));
+}
+
+TEST_CASE("a command with checkpoints has the value of its best one, unless its last step is chosen", "[tune]") {
+    bench on;
+    const bool takes_last = GENERATE(false, true);
+    const auto what = shell("for i in 1 2; do touch at-$i; echo epoch $i loss $i; done").step("epoch").checkpoints("at-{step}");
+    CHECK(on.run({.trials = 1}, takes_last ? what.result_of_last_step() : what).best().value() == (takes_last ? 2 : 1));
 }
 
 TEST_CASE("a checkpoint that a restarted command has replaced loses its earlier value", "[tune]") {

@@ -106,7 +106,8 @@ TEST_CASE("a trial that fails costs only itself", "[tune]") {
     for (std::size_t i = 0; i < errors.size(); ++i) CHECK_THAT(found.trials().at(i).error, Contains(errors[i]));
     CHECK(found.count(trial_state::failed) == 12);
     CHECK(found.trials()[12].state == trial_state::pruned);
-    CHECK(found.best().number == 13);
+    CHECK(found.trials()[13].state == trial_state::complete);
+    CHECK(found.best().number == 12);  // with its commit
     CHECK_THROWS_WITH(climb_on(peers[0], {.trials = 1}, "misbehave").best(), Contains("trial 0 failed: broken"));
 }
 
@@ -158,6 +159,29 @@ TEST_CASE("each trial keeps its best and its last checkpoint, also when the stud
         files += best.step == 6 ? 1 : 2;
     }
     CHECK(count_files(path + ".checkpoints") == files);
+}
+
+/// Trial 0 improves steadily. Trial 1 is best at its first step, and then diverges.
+task<double> overshoot(tune::trial& t) {
+    double loss = 0;
+    for (std::int64_t step = 1; step <= 3; ++step) {
+        loss = t.number() == 0 ? static_cast<double>(7 - step) : step == 1 ? 1 : 9;
+        co_await t.commit(step, loss, loss);
+    }
+    co_return loss;
+}
+
+TEST_CASE("the best commit of a pruned trial competes", "[tune]") {
+    group peers(1);
+    const temporary_directory folder;
+    const std::string path = folder.file("study");
+    const tune::options how{.trials = 2, .concurrency = 1, .prune = tune::asha(2, 2), .study = path, .quiet = true};
+    const tune::results ran = peers[0].run(tune::run(how, fn<overshoot>));
+    for (const tune::results& found : {ran, tune::results::load(path)}) {
+        CHECK(summary(found.best()) == "pruned value 1 1:1 2:9");
+        double saved = 0;
+        CHECK((peers[0].run(found.restore(found.best(), saved)) && saved == 1));
+    }
 }
 
 task<void> wait_for_trial() { co_await is_waiting.wait(); }

@@ -65,7 +65,7 @@ TEST_CASE("the ranks of a team share parameters, commits and pruning, and surviv
     output_of(job("team", folder));
     const tune::results found = tune::results::load(folder.file("study"));
     const std::vector<std::string> expected{"complete level=3 value 3 1:3 2:3", "failed level=2", "failed level=1",
-                                            "complete level=0 value 0 1:0 2:0", "pruned level=9 1:9"};
+                                            "complete level=0 value 0 1:0 2:0", "pruned level=9 value 9 1:9"};
     REQUIRE(summaries(found.trials()) == expected);
     CHECK(found.trials()[1].error == "thrown by one rank");
     CHECK_THAT(found.trials()[2].error, Contains("no retries left after 2 restarts"));

@@ -244,7 +244,6 @@ settings settings::from(const arguments& given) {
     if (result == "best") found.what = found.what.result_of_best_step();
     if (result == "last") found.what = found.what.result_of_last_step();
     if (given.has("resume") && !given.has("study")) throw usage_error("--resume needs --study FILE");
-    if (result != "last" && given.has("checkpoints") && directions.size() == 1) found.what = found.what.result_of_best();
 
     // A command cannot harm this process, but the machine from which a cluster is used should stay free.
     const char* const isolate = std::getenv("COVEY_ISOLATE");

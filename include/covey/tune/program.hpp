@@ -102,11 +102,12 @@ public:
     [[nodiscard]] program folder(std::string path) const;
     /// Names the files or folders in which the command saves each step, such as "model-{step}.pt", which needs `step`. The pattern may have
     /// `*`, and `{step+1}` or `{step-1}`; without a step, it names the only model. When the trial ends, the link `trial-N.best` beside its
-    /// folder leads to the one with the best report.
+    /// folder leads to the one with the best report. See `result_of_best`.
     [[nodiscard]] program checkpoints(std::string pattern) const;
     /// Deletes all but this many of each trial's best checkpoints when it ends. Needs `checkpoints` with a step, and one objective.
     [[nodiscard]] program keep_checkpoints(std::uint32_t count) const;
-    /// Makes the value of the best checkpoint the trial's result, also if it is pruned. Needs `checkpoints` and one objective.
+    /// Makes the value of the best checkpoint the trial's result, also if it is pruned. That is the default with `checkpoints` and one
+    /// objective, both of which it needs.
     [[nodiscard]] program result_of_best() const;
     /// Makes the value of the best step the trial's result, unless its checkpoints have steps. Needs one objective. @{
     [[nodiscard]] program result_of_best_step() const;

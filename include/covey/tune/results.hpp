@@ -63,10 +63,12 @@ public:
     /// the first objective also of pruned ones. The shares add up to 1, or are all 0 if the trials show nothing. Throws errc::bad_argument.
     std::vector<parameter_importance> importance(std::size_t objective = 0) const;
 
-    /// Loads the last state that a trial committed, or returns false if it has none. `state` must outlive the task. Throws
-    /// errc::bad_argument if another type was committed, study_error if the checkpoint is missing, and storage::corrupt.
+    /// Loads the last state that a trial committed, or for a pruned one the state with which it competes. Returns false if it has none.
+    /// `state` must outlive the task. Throws errc::bad_argument if another type was committed, study_error if the checkpoint is missing,
+    /// and storage::corrupt.
     template <wire::serializable State>
     task<bool> restore(const trial_record& of, State& state) const {
+        if (of.state == trial_state::pruned && !of.values.empty()) return restore_best(of, state);
         return detail::load_state(detail::read_state(m_checkpoints, of.checkpoint), &state);
     }
     /// The same for the commit with the best value; of equal ones, the last. With `pbt`, only the last commit is kept.

@@ -187,6 +187,7 @@ program_plan plan_of(const options& how, const program& what) {
     if (failure) throw study_error("tune: cannot create the folder " + spec.folder + ": " + failure.message());
     spec.folder = fs::canonical(spec.folder).string();
     spec.rules.is_pruning = how.prune.kind != scheduler::method::none;
+    if (!spec.checkpoints.empty() && spec.metrics.size() == 1 && spec.rules.result != result_step::last) spec.takes_best_checkpoint = true;
     plan.version = version_of(spec, what.study_context().function);
     move_to_folder(plan);
     if (plan.copies_files) plan.sources = hash_sources(plan.origin, spec);

@@ -341,6 +341,9 @@ void study::fail(entry& trial, std::string why) {
 }
 
 void study::finish(entry& trial, trial_state state) {
+    const std::optional<checkpoint_key> saved = checkpoint_key::parse(trial.best_checkpoint);
+    if (state == trial_state::pruned && saved && std::isfinite(saved->committed.value) && m_objectives.directions().size() == 1)
+        trial.record.values = {saved->committed.value};
     set_state(trial, state);
     learn_from(trial.record, true);
 }
