@@ -21,6 +21,30 @@ def test_a_trial_has_the_arguments_constants_and_library_settings_of_its_script(
     assert (done.stdout, done.stderr) == ("35.0\n", "")
 
 
+def test_a_trial_has_the_warning_filters_and_log_levels_of_its_script():
+    text = """
+        import logging, warnings
+        from covey import tune
+
+        logging.basicConfig(level=logging.INFO)
+        warnings.simplefilter("error", UserWarning)
+
+        def fit(x):
+            logging.getLogger("model").debug("detail")
+            logging.getLogger("model").info("progress")
+            logging.basicConfig(filename="own.log")
+            logging.info("own")
+            if x == 1:
+                warnings.warn("it has not converged")
+            return x
+
+        best = tune.run(fit, {"x": tune.choice(1, 2)}, sample="grid", quiet=True).best
+        log = open(best.folder + ".log").read()
+        print(best.value, "progress" in log, "detail" in log, open(best.folder + "/own.log").read().strip())
+    """
+    assert script(text).stdout == "2.0 True False INFO:root:own\n"
+
+
 @pytest.mark.parametrize("first", ["pass", "import lib"])
 def test_a_trial_sees_what_the_script_has_changed_in_a_module(first):
     write("lib.py", "import types\ncfg = types.SimpleNamespace(target=1)")

@@ -1,6 +1,7 @@
 """Carries a study's function into a trial, where the script's classes and functions are again those of `__main__`."""
 
 import io
+import logging
 import os
 import pickle
 import sys
@@ -8,7 +9,7 @@ import types
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from .. import _channel, _libraries, _module_variables, _pickling
+from .. import _channel, _environment, _libraries, _module_variables, _pickling, _settings
 from .._running import result_of
 from . import seeds
 from .ranges import Range
@@ -38,9 +39,17 @@ class _Pickler(_pickling.Pickler):
         return NotImplemented if is_copied else super().reducer_override(value)
 
 
+def _settings_of_script() -> _settings.Settings:
+    """Leaves out its secrets, and its handlers, which would keep `logging.basicConfig` in a trial from having an effect."""
+    _libraries.refresh()
+    settings = _settings.current()
+    loggers = {name: (*state[:3], False) for name, state in settings.loggers.items()}
+    return settings._replace(loggers=loggers, authkey=None, environment=_environment.Variables())
+
+
 def dump(function: Callable[..., Any], space: Mapping[str, Range]) -> bytes:
     file = io.BytesIO()
-    pickle.dump((_module_variables.capture(), _libraries.refresh(), seeds.of_script()), file)  # loading these imports nothing
+    pickle.dump((_module_variables.capture(), _settings_of_script(), seeds.of_script()), file)  # loading these imports nothing
     pickler = _Pickler(file)
     pickler.dump((function, dict(space)))
     pickler.dump(dict(pickler.definitions))
@@ -50,7 +59,7 @@ def dump(function: Callable[..., Any], space: Mapping[str, Range]) -> bytes:
 def _load(data: bytes, main: dict[str, Any], seed: int | None = None) -> Call:
     """Adds the script's definitions to `main`, and returns the call of the function."""
     file = io.BytesIO(data)
-    variables, libraries, generators = pickle.load(file)
+    variables, settings, generators = pickle.load(file)
     _channel.warn_without_script = _warn
     _libraries.watch_imports()
     if seed is not None:
@@ -64,7 +73,8 @@ def _load(data: bytes, main: dict[str, Any], seed: int | None = None) -> Call:
             main[name] = value
         elif value.__module__ == "__main__":
             value.__qualname__ = name  # cloudpickle keeps only the last part
-    _libraries.apply(libraries)
+    _settings.apply(settings)
+    logging.lastResort = logging.StreamHandler()  # the trial's log gets all that the levels let pass
     if seed is not None:
         seeds.apply(generators, seed, keeps_seeded=True)
 
