@@ -73,8 +73,16 @@ def test_sent_code_reads_data_of_the_host_that_it_names(host):
     write("data/v", "5")
     write("t.sh", "echo loss=$(cat data/v)$(cat $2)$EXTRA")
     words = ["--exclude=data", "--input=data", "sh", "t.sh", "{x}", "{origin}/data/v"]
-    done = run(TUNE, *host("a"), *GRID, *words, EXTRA="9")
-    assert "loss 77\n" in done.stdout and "variables: EXTRA;" in done.stderr
+    words = [*host("a"), *GRID, *words]
+    assert "loss 77\n" in run(TUNE, *words).stdout
+    assert "do not get: EXTRA;" in run(TUNE, *words, EXTRA="9", code=2).stderr
+    assert "loss 779\n" in run(TUNE, "--env=EXTRA=9", *words, EXTRA="9").stdout
+
+
+def test_only_variables_that_a_script_reads_must_be_passed():
+    write("t.py", "print('LABEL', 'TEXT')\nos.getenv('A', 'TEXT b'), os.environ[\"B\"], 'C' in os.environ, os.getenv('OMP_NUM_THREADS')")
+    variables = dict.fromkeys(["LABEL", "TEXT", "A", "B", "C", "D", "OMP_NUM_THREADS"], "1")
+    assert "do not get: A, B, C, D;" in run(TUNE, "--address=127.0.0.1:1", *GRID, "t.py", "{x}", "${D}", code=2, **variables).stderr
 
 
 def test_a_function_gets_sent_modules_and_only_the_variables_that_were_passed(host):
@@ -102,7 +110,7 @@ def test_a_copy_counts_for_its_own_study_only(host):
     found = tune.load("s.db")
     assert Path(found.checkpoint).read_text() == "new1\n"
     shutil.rmtree(found.best.folder)
-    done = run(TUNE, "--json", *cluster, *MODEL)
+    done = run(TUNE, "--json", *cluster, *MODEL, code=1)
     assert json.loads(done.stdout)["checkpoint"] is None and "is missing" in done.stderr
 
 

@@ -115,7 +115,7 @@ def test_several_reports_without_steps_stop_the_study_unless_a_value_is_returned
         grid(fit, None, 7)
 
 
-def test_ranks_without_steps_count_their_own_reports(capfd):
+def test_ranks_without_steps_count_their_own_reports_if_their_number_is_known():
     def fit(x):
         for rank in (0, 1):
             if os.fork() == 0:
@@ -125,8 +125,9 @@ def test_ranks_without_steps_count_their_own_reports(capfd):
                 os._exit(0)
             os.wait()
 
-    assert grid(fit, 1, combine="mean").best.reports == [(1, 5), (2, 1)]
-    assert "pass step=" in capfd.readouterr().err
+    assert grid(fit, 1, combine="mean:2").best.reports == [(1, 5), (2, 1)]
+    with pytest.raises(tune.StudyError, match="trial 0 has stopped the study.*without step="):
+        grid(fit, 1, combine="mean")
 
 
 def test_a_file_for_each_fold_needs_a_combination():

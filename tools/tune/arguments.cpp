@@ -268,7 +268,7 @@ examples:
       --minimize val_loss --step epoch --prune asha -- python3 train.py --rate {rate} {augment}
   covey-tune --show --study rings.db --csv rings.csv
 
-exit codes: 0 if a trial is complete, 1 after a failure, 2 for an invalid command line
+exit codes: 0 if a trial is complete, 1 after a failure or if the best checkpoint is missing, 2 for an invalid command line
 )";
 }
 

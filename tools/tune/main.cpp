@@ -79,7 +79,7 @@ std::string write_default_report(const std::string& folder, const covey::tune::r
     return report.string();
 }
 
-covey::task<void> run_study(covey::peer* self, const arguments* given) {
+covey::task<int> run_study(covey::peer* self, const arguments* given) {
     settings study = settings::from(*given);
     if (given->has("dialog")) receive_function(study.what);
     study_files files{std::string(study.how.report), !study.what.spec().checkpoints.empty()};
@@ -95,6 +95,8 @@ covey::task<void> run_study(covey::peer* self, const arguments* given) {
     if (found.directions().size() == 1 && !files.winners.empty() && link_best(study.folder, files.winners.at(winner)))
         files.link = (std::filesystem::path(study.folder) / "best").string();
     print_summary(*given, files, found);
+    const bool lacks_checkpoint = files.has_checkpoints && files.winners.size() < winners_of(found).size();
+    co_return lacks_checkpoint ? failed : 0;
 }
 
 void show_study(const arguments& given) {
@@ -131,8 +133,8 @@ covey::task<int> run_main(covey::peer& self) {
         if (given.has("show")) throw usage_error("--show cannot be combined with --covey- flags");
         if (!given.has("launched") && !given.launch_words().empty())
             throw usage_error(given.launch_words().front() + " cannot be combined with --covey- flags");
-        if (!print_information(given)) co_await run_study(&self, &given);
-        co_return 0;
+        if (print_information(given)) co_return 0;
+        co_return co_await run_study(&self, &given);
     } catch (const usage_error& e) {
         co_return refuse(e.what(), given.has("json"), misused);
     } catch (const covey::error& e) {
@@ -152,7 +154,6 @@ int run_with_peerd(arguments given) {
     const std::filesystem::path self = std::filesystem::read_symlink("/proc/self/exe"), beside = self.parent_path() / "peerd";
     std::vector<std::string> words{std::filesystem::exists(beside) ? beside.string() : "peerd", "run"};
     for (std::string& each : given.launch_words()) words.push_back(std::move(each));
-    if (given.has("address") && !given.has("dialog")) warn_of_unsent_variables(given);
     const bool sends_files = given.has("working-dir") || given.has("files");
     if (given.has("address"))
         words.insert(words.end(), {"--env", std::string(covey::tune::detail::sent_files_variable) + (sends_files ? "=1" : "=0")});
@@ -181,6 +182,7 @@ std::optional<int> run_without_peer(const std::vector<std::string>& words) {
             return 0;
         }
         static_cast<void>(settings::from(given));
+        if (given.has("address") && !given.has("dialog") && !given.has("launched")) refuse_unsent_variables(given);
     } catch (const usage_error& e) {
         return refuse(e.what(), given.has("json") || std::find(words.begin(), end, "--json") != end, misused);
     } catch (const std::exception& e) {

@@ -2,23 +2,28 @@
 
 #include <algorithm>
 #include <cctype>
-#include <cstdio>
 #include <cstdlib>
 #include <filesystem>
 #include <fstream>
 #include <set>
+#include <sstream>
 
 namespace covey_tune {
 
 namespace {
 
-/// Adds the words that follow a dollar sign, a brace or a quotation mark.
-void add_variable_names(std::string_view text, std::set<std::string>& names) {
-    constexpr std::string_view marks = "${'\"";
-    for (std::size_t at = text.find_first_of(marks); at != std::string_view::npos; at = text.find_first_of(marks, at)) {
-        const std::size_t start = ++at;
-        while (at < text.size() && (std::isalnum(static_cast<unsigned char>(text[at])) != 0 || text[at] == '_')) ++at;
-        if (at != start) names.emplace(text.substr(start, at - start));
+/// Adds the names in `$NAME` and `${NAME}`, and those in quotes on a line that speaks of the environment, as `getenv("NAME")` does.
+void add_variable_names(const std::string& text, std::set<std::string>& names) {
+    std::istringstream lines(text);
+    for (std::string line; std::getline(lines, line);) {
+        const char* const marks = line.find("env") != line.npos || line.find("ENV") != line.npos ? "$'\"" : "$";
+        for (std::size_t at = line.find_first_of(marks); at != line.npos; at = line.find_first_of(marks, at)) {
+            const char mark = line[at++];
+            if (mark == '$' && line[at] == '{') ++at;
+            const std::size_t start = at;
+            while (std::isalnum(static_cast<unsigned char>(line[at])) != 0 || line[at] == '_') ++at;
+            if (mark == '$' || line[at] == mark) names.insert(line.substr(start, at - start));
+        }
     }
 }
 
@@ -32,12 +37,13 @@ std::string start_of_text_file(const std::filesystem::path& path) {
 
 bool describes_host(const std::string& name) {
     static const std::set<std::string> names{"_", "HOME", "HOSTNAME", "LANG", "LC_CTYPE", "PATH", "PWD", "SHELL", "TERM", "TMPDIR", "USER"};
-    return names.contains(name) || name.starts_with("COVEY_");
+    return names.contains(name) || name.starts_with("COVEY_") || name.ends_with("_NUM_THREADS") || name.ends_with("_VISIBLE_DEVICES") ||
+           name == "PYTHONPATH" || name == "LD_LIBRARY_PATH";
 }
 
 }  // namespace
 
-void warn_of_unsent_variables(const arguments& given) {
+void refuse_unsent_variables(const arguments& given) {
     const std::filesystem::path origin = given.value_of("working-dir");
     std::set<std::string> names, sent;
     for (const std::string& word : given.command) {
@@ -53,9 +59,8 @@ void warn_of_unsent_variables(const arguments& given) {
             list.append(list.empty() ? "" : ", ").append(each);
     }
     if (list.empty()) return;
-    std::fprintf(stderr,
-                 "covey-tune: trials on other hosts do not get these environment variables: %s; to send one, pass --env NAME=VALUE\n",
-                 list.c_str());
+    throw usage_error("the command reads these environment variables, which other hosts do not get: " + list +
+                      "; pass --env NAME=VALUE, or unset them here to use the hosts' own");
 }
 
 }  // namespace covey_tune

@@ -5,8 +5,8 @@
 
 namespace covey_tune {
 
-/// Warns of the variables that are set here and not by `--env`, if the command or a text file among its words names them.
-/// Prints no values. Blocks.
-void warn_of_unsent_variables(const arguments& given);
+/// Throws usage_error if the command or a text file among its words reads variables that are set here and not by `--env`. Names no
+/// values. Blocks.
+void refuse_unsent_variables(const arguments& given);
 
 }  // namespace covey_tune

@@ -21,8 +21,9 @@ public:
     static constexpr std::string_view counted_mark = "covey.tune counts steps";
     /// This line says that the trial has ended itself as pruned.
     static constexpr std::string_view pruned_mark = "covey.tune pruned";
-    /// A warning for the user follows this.
-    static constexpr std::string_view warning_mark = "covey.tune warning ";
+    /// A warning for the user follows the first of these, and a `problem` the second. @{
+    static constexpr std::string_view warning_mark = "covey.tune warning ", problem_mark = "covey.tune problem ";
+    /// @}
     /// This line says that the trial has ended without a failure, and that the command waits for another.
     static constexpr std::string_view idle_mark = "covey.tune idle";
     enum class source : std::uint8_t { text, marked_lines };

@@ -22,4 +22,4 @@ class Numbering:
 
     def is_ambiguous(self) -> bool:
         """Returns whether the reports of a rank may be either steps or folds."""
-        return self._has_ranks and self._values_per_step != 1 and max(self._counts.values()) > 1
+        return self._has_ranks and self._values_per_step == 0 and max(self._counts.values()) > 1

@@ -6,7 +6,6 @@ import os
 import socket
 import sys
 import threading
-import warnings
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 
@@ -54,7 +53,8 @@ class Dialog:
     def ask(self, kind: str, **fields: Any) -> bytes:
         with socket.socket(socket.AF_UNIX) as server:
             server.settimeout(None)
-            server.connect("\0" + self.trial.address)
+            if server.connect_ex("\0" + self.trial.address) != 0:
+                raise ConnectionError("tune.report cannot reach its trial, which has ended or runs on another host; return the values to it")
             server.sendall(json.dumps({"kind": kind, **fields}).encode() + b"\n")
             with server.makefile("rb") as answer:
                 return answer.read()
@@ -88,13 +88,8 @@ class Dialog:
                     raise ValueError(f"the step {number} is negative, or not above the previous step; for folds, pass combine= to tune.run")
                 self._step = number
                 self._numbers_reports |= step is not None
-            try:
-                if self._send("report", number if self._numbers_reports or step is not None else None, values, step is not None) != b"1":
-                    raise Pruned
-            except ConnectionRefusedError:
-                if self._is_main():
-                    raise
-                warnings.warn("tune.report has no effect, because its trial has ended or runs on another host", stacklevel=3)
+            if self._send("report", number if self._numbers_reports or step is not None else None, values, step is not None) != b"1":
+                raise Pruned
 
     def finish(self, result: Any) -> None:
         result = {} if result is None else result

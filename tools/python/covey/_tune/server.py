@@ -111,11 +111,11 @@ class _Relay:
         if (step := request["step"]) is None:
             series = frozenset(labels.items()), next(iter(request["values"]), None)
             step = self._numbering.next(series, request["rank"], request["is_rank"]) if request["values"] else 1
+            if self._numbering.is_ambiguous():
+                _say("problem gave several reports of a rank without step=. Pass that, or give `combine` the number of ranks, as in mean:2")
         _say(f"{request['kind']} {json.dumps({**labels, 'step': step, **request['values']}, ensure_ascii=False)}")
 
     def warn_of_unused_reports(self) -> None:
-        if self._numbering.is_ambiguous():
-            _say("warning each report of a rank counts as its next step, and `combine` takes only the ranks together; pass step= to report")
         if self._has_objective:
             return
         if self._other_names:

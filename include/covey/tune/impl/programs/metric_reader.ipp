@@ -97,6 +97,7 @@ void metric_reader::read_marked(std::string_view line) {
     m_is_idle = m_is_idle || line == idle_mark;
     m_counts_steps = m_counts_steps || line == counted_mark;
     if (line.starts_with(warning_mark)) m_warnings.emplace(line.substr(warning_mark.size()));
+    if (line.starts_with(problem_mark)) refuse(std::string(line.substr(problem_mark.size())));
     if (line.starts_with(report_mark)) {
         ++m_marked_reports;
         add(read_json_records(line.substr(report_mark.size()), m_names));
