@@ -1,13 +1,17 @@
 """What a trial can read, where its files land, and what becomes of them."""
 
 import os
+import re
 import runpy
+import shutil
+import subprocess
 import sys
 from pathlib import Path
 
 import pytest
-from support import write
-from test_tune import command, grid, pytestmark  # noqa: F401
+from covey import tune
+from support import run, write
+from test_tune import TUNE, command, grid, pytestmark  # noqa: F401
 
 
 def files_in(folder):
@@ -73,20 +77,58 @@ def test_a_trial_reads_the_working_directory_and_writes_only_to_its_folder(kind)
     assert own == {"notes.txt": "hand 1", "linked/seen": "hand 1", "out/model.pt": "new"}
 
 
-def test_a_change_of_a_file_that_is_too_big_to_copy_stops_the_study():
-    Path("big").touch()
-    os.truncate("big", 300 << 20)
-    assert "loss 314572800\n" in command("sh", "-c", "echo loss $(stat -Lc %s big)").stdout
-    assert "shares big with all trials" in command("--study=t.db", "sh", "-c", "echo loss 1 | tee -a big", code=1).stderr
+def test_a_directory_that_is_too_big_to_copy_is_refused_before_any_trial():
+    os.mkdir("data")
+    write("data/deep/big", "7")
+    os.truncate("data/deep/big", (1 << 30) + 1)
+    os.makedirs("images/a")
+    write("small", "")
+    for each in range(10_000):
+        os.link("small", f"images/a/{each}")
+    words = "sh", "-c", "touch {origin}/ran; cat images/a/7 && echo loss $(head -c1 data/deep/big)"
+    assert sorted(re.findall(r"--input (\w+)", command(*words, code=1).stderr)) == ["data", "images"]
+    assert "--input images)" in command("--input=data/deep", *words, code=1).stderr
+    with pytest.raises(tune.StudyError, match="`input`"):
+        grid(lambda x: Path(tune.current().origin, "ran").touch(), 1)
+    assert not os.path.exists("ran")
+    assert "loss 7\n" in command("--input=data/deep", "--input=images", *words).stdout
 
 
-def test_a_new_file_in_a_folder_that_is_too_big_to_copy_stops_the_study():
-    os.mkdir("images")
-    for each in range(4001):
-        Path("images", str(each)).touch()
-    words = "sh", "-c", "cat images/7 && echo loss 1 | tee images/cache-{trial}"
-    assert "shares images with all trials" in command(*words, code=1).stderr
-    assert "loss 1\n" in command("--resume", "--input=images", *words).stdout
+def test_a_directory_that_outgrows_the_limit_stops_the_study():
+    done = command("--param=x=choice:2,1", "sh", "-c", "echo {x} >> big; truncate -s 2G {origin}/big; echo loss {x}", code=1)
+    assert "trial 1 has stopped the study" in done.stderr and "--input big)" in done.stderr
+    with Path("big").open("rb") as big:
+        assert big.read(1) == b"\0"
+
+
+def test_a_link_within_the_directory_leads_to_the_copy():
+    os.mkdir("runs")
+    write("runs/3/v", "hand")
+    for link, target in {"latest": "runs/3", "runs/top": "..", "v": os.path.abspath("runs/3/v")}.items():
+        os.symlink(target, link)
+    assert "loss 5\n" in command("sh", "-c", "echo 5 > runs/top/latest/v; echo loss $(cat v)").stdout
+    assert files_in("s.db.trials/trial-0") == {"runs/3/v": "5\n"} and Path("v").read_text() == "hand"
+
+
+def test_a_read_only_mount_needs_no_copy():
+    if not shutil.which("unshare") or subprocess.run(["unshare", "-rm", "true"], check=False).returncode != 0:
+        pytest.skip("it needs a mount namespace")
+    write("data/big", "7")
+    os.truncate("data/big", 2 << 30)
+    mount = "unshare", "-rm", "sh", "-c", 'mount --bind -o ro data data && exec "$@"', "sh"
+    assert "loss 7\n" in run(*mount, TUNE, "--trials=1", "--minimize=loss", "sh", "-c", "echo loss $(head -c1 data/big)").stdout
+
+
+def test_a_trial_that_edits_a_module_has_its_own_bytecode():
+    write("conf.py", "x = 0")
+    os.mkdir("__pycache__")
+    edit = "echo x = {x} > conf.py; touch -d 2020-01-01 conf.py; $0 -c 'import conf; print(\"loss\", conf.x)'"
+    done = command("--param=x=choice:2,1", "sh", "-c", edit, sys.executable, PYTHONDONTWRITEBYTECODE="", PYTHONPYCACHEPREFIX="")
+    assert "loss 1\n" in done.stdout and not os.listdir("__pycache__")
+
+
+def test_the_locks_of_the_study_are_not_copied():
+    command("sh", "-c", "test -L s.db-lock -a -L s.db.trials-lock && echo loss 1")
 
 
 def test_an_input_is_shared():

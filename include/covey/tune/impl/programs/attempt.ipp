@@ -299,12 +299,6 @@ private:
     }
 
     task<std::vector<double>> conclude() {
-        const auto check_originals = [this] { return m_copies.find_changed_original(); };
-        const std::string changed = co_await shield(blocking(check_originals));
-        if (!changed.empty()) {
-            stop_study("shares " + changed + " with all trials, because that is too big to copy, and it has changed meanwhile. If the " +
-                       "trial writes it, move it away or name it in `checkpoints`; if trials may share it, name it as an `input`");
-        }
         if (m_copies.is_costly() && m_copy_time > (clock::now() - m_start) / 2)
             m_warnings.insert("trials spend much of their time on copies of the working directory; name what they only read as an `input`");
         if (!m_spec.has_dialog && !m_reader.problem().empty()) stop_study(m_reader.problem());

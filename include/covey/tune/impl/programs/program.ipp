@@ -190,6 +190,7 @@ program_plan plan_of(const options& how, const program& what) {
     if (!spec.checkpoints.empty() && spec.metrics.size() == 1 && spec.rules.result != result_step::last) spec.takes_best_checkpoint = true;
     plan.version = version_of(spec, what.study_context().function);
     move_to_folder(plan);
+    if (plan.copies_files && how.use_main) check_working_directory(plan.origin, spec);  // other hosts may get less of it
     if (plan.copies_files) plan.sources = hash_sources(plan.origin, spec);
     auto& variables = spec.what.edit_spec().variables;
     variables.try_emplace("PYTHONUNBUFFERED", "1");  // Python would keep its metrics until it ends

@@ -3,12 +3,14 @@
 #include <covey/core/hash.hpp>
 #include <covey/tune/detail/file_pattern.hpp>
 #include <covey/tune/detail/study_folder.hpp>
+#include <covey/tune/error.hpp>
 #include <covey/tune/impl/programs/working_copy.hpp>
 
 #include <unistd.h>
 
 #include <algorithm>
 #include <array>
+#include <cerrno>
 #include <fstream>
 #include <sstream>
 
@@ -19,18 +21,25 @@ namespace {
 namespace fs = std::filesystem;
 using form = working_file::form;
 
-/// These bound the time that each trial spends on copies.
-constexpr std::size_t max_entries = 4000, small_folder = 500;
-constexpr std::uintmax_t max_copied_bytes = std::uintmax_t{256} << 20;
+/// These bound the time and the space that each trial spends on copies.
+constexpr std::size_t max_entries = 10'000;
+constexpr std::uintmax_t max_copied_bytes = std::uintmax_t{1} << 30;
 
 bool is_there(const fs::path& path) {
     std::error_code ignored;
     return fs::exists(fs::symlink_status(path, ignored));
 }
 
-working_file stamped(const fs::path& folder, const fs::path& path, form kind) {
-    std::error_code ignored;
-    return {path, kind, fs::file_size(folder / path, ignored), fs::last_write_time(folder / path, ignored)};
+bool is_within(const fs::path& path, const fs::path& folder) {
+    return std::mismatch(folder.begin(), folder.end(), path.begin(), path.end()).first == folder.end();
+}
+
+bool is_mounted_read_only(const fs::path& path) { return ::access(path.c_str(), W_OK) != 0 && errno == EROFS; }
+
+working_file stamped_copy(const fs::path& folder, const fs::path& path) {
+    std::error_code failure, ignored;
+    const std::uintmax_t size = fs::file_size(folder / path, failure);
+    return {path, form::copy, {}, failure ? 0 : size, fs::last_write_time(folder / path, ignored)};
 }
 
 bool is_unchanged(const fs::path& path, const working_file& file) {
@@ -42,116 +51,101 @@ bool is_unchanged(const fs::path& path, const working_file& file) {
 /// also release the locks that this process has on it.
 bool is_store(const fs::path& path, bool is_folder) {
     const std::string name = path.filename().string();
-    const std::size_t suffix = name.ends_with("-wal") || name.ends_with("-shm") ? 4 : 0;
-    if (!is_folder) return is_there(path.parent_path() / (name.substr(0, name.size() - suffix) + "-lock"));
+    const bool has_suffix = name.ends_with("-wal") || name.ends_with("-shm") || name.ends_with("-lock");
+    const fs::path study = path.parent_path() / name.substr(0, has_suffix ? name.rfind('-') : name.size());
+    if (!is_folder) return is_there(study) && is_there(beside(study, "-lock"));
     std::error_code ignored;
-    return name == ".git" || name == "__pycache__" || name == "node_modules" || name.ends_with(".trials") ||
-           is_there(path / "pyvenv.cfg") || is_there(path / "conda-meta") || is_there(path / "trial-0") ||
-           fs::read_symlink(path, ignored).string().starts_with("study-");
+    return name == ".git" || name == "node_modules" || name.ends_with(".trials") || is_there(path / "pyvenv.cfg") ||
+           is_there(path / "conda-meta") || is_there(path / "trial-0") || fs::read_symlink(path, ignored).string().starts_with("study-");
 }
 
+/// Files and folders, each after its parent.
+struct listing {
+    std::vector<working_file> files;
+    std::uintmax_t bytes = 0;
+
+    /// Returns the share of the limits that it takes, together with this much more.
+    double load(std::size_t more_files = 0, std::uintmax_t more_bytes = 0) const noexcept {
+        return std::max(static_cast<double>(files.size() + more_files) / max_entries,
+                        static_cast<double>(bytes + more_bytes) / max_copied_bytes);
+    }
+};
+
+/// Lists the smallest entries of a directory that fit within the limits, and names the others.
 class directory_walk {
 public:
-    directory_walk(const fs::path& origin, const program_spec& spec) noexcept : m_origin(origin), m_spec(spec) {}
-
-    /// Takes shallow and small folders first, because those are where programs write.
-    std::vector<working_file> run() && {
-        add_entries({}, names_in({}, SIZE_MAX));
-        open_small_folders();
-        while (!m_large.empty()) {
-            for (const std::size_t each : std::exchange(m_large, {})) {
-                const std::vector<fs::path> names = names_in(m_files[each].path, room() + 1);
-                if (names.size() <= room()) open(each, names);
-                open_small_folders();
+    directory_walk(const fs::path& origin, const program_spec& spec) : m_spec(spec) {
+        std::error_code ignored;
+        m_origin = fs::weakly_canonical(origin, ignored);
+        std::vector<listing> entries;
+        for (const fs::path& name : names_in({})) add(name, entries.emplace_back());
+        std::stable_sort(entries.begin(), entries.end(), [](const listing& a, const listing& b) { return a.load() < b.load(); });
+        for (const listing& each : entries) {
+            if (m_taken.load(each.files.size(), each.bytes) > 1) {
+                m_excess.push_back(each.files.front().path.string());
+                continue;
             }
+            m_taken.files.insert(m_taken.files.end(), each.files.begin(), each.files.end());
+            m_taken.bytes += each.bytes;
         }
-        limit_copies();
-        return std::move(m_files);
+    }
+
+    const std::vector<working_file>& files() const noexcept { return m_taken.files; }
+
+    void refuse_excess() const {
+        constexpr std::size_t max_names = 12;
+        if (m_excess.empty()) return;
+        std::string flags;
+        for (std::size_t i = 1; i <= std::min(m_excess.size(), max_names); ++i)
+            flags.append(" --input ").append(m_excess[m_excess.size() - i]);
+        throw study_error("tune: each trial gets a copy of " + m_origin.string() + ", which has more than 10,000 entries or 1 GiB. Start " +
+                          "the study in a smaller directory, or name what trials do not write as an `input` (covey-tune:" + flags +
+                          (m_excess.size() > max_names ? " ...)" : ")"));
     }
 
 private:
-    std::size_t room() const noexcept { return max_entries - std::min(max_entries, m_files.size()); }
-
-    void open_small_folders() {
-        while (!m_unopened.empty()) {
-            std::vector<std::pair<std::vector<fs::path>, std::size_t>> level;
-            for (const std::size_t each : std::exchange(m_unopened, {})) {
-                const bool is_needed = relation_of(m_files[each].path) == path_match::ancestor;
-                std::vector<fs::path> names = names_in(m_files[each].path, is_needed ? SIZE_MAX : std::min(room(), small_folder) + 1);
-                if (is_needed) {
-                    open(each, names);
-                } else if (names.size() > small_folder) {
-                    m_files[each] = stamped(m_origin, m_files[each].path, form::too_big);
-                    m_large.push_back(each);
-                } else if (names.size() <= room()) {
-                    level.emplace_back(std::move(names), each);
-                }
-            }
-            std::stable_sort(level.begin(), level.end(), [](const auto& a, const auto& b) { return a.first.size() < b.first.size(); });
-            for (const auto& each : level) {
-                if (each.first.size() <= room()) open(each.second, each.first);
-            }
-        }
-    }
-
-    path_match relation_of(const fs::path& path) const {
-        path_match found = std::max(match_path(m_spec.checkpoints, path), match_path(m_spec.metrics_file, path));
-        for (const std::string& each : m_spec.inputs) found = std::max(found, match_path(each, path));
-        return found;
-    }
-
-    std::vector<fs::path> names_in(const fs::path& folder, std::size_t max_count) const {
+    std::vector<fs::path> names_in(const fs::path& folder) const {
         std::vector<fs::path> names;
         std::error_code failure;
-        for (fs::directory_iterator each(m_origin / folder, failure), end; !failure && each != end; each.increment(failure)) {
+        for (fs::directory_iterator each(m_origin / folder, failure), end; !failure && each != end; each.increment(failure))
             names.push_back(each->path().filename());
-            if (names.size() == max_count) break;
-        }
         std::sort(names.begin(), names.end());
         return names;
     }
 
-    void open(std::size_t index, const std::vector<fs::path>& names) {
-        m_files[index].kind = form::directory;
-        add_entries(fs::path(m_files[index].path), names);
+    /// Stops beyond the limits.
+    void add(const fs::path& path, listing& to) const {
+        const std::optional<working_file> found = to.load() > 1 ? std::nullopt : classify(path);
+        if (!found) return;
+        to.files.push_back(*found);
+        to.bytes += found->size;
+        if (found->kind != form::directory) return;
+        for (const fs::path& name : names_in(path)) add(path / name, to);
     }
 
-    void add_entries(const fs::path& folder, const std::vector<fs::path>& names) {
-        for (const fs::path& name : names) {
-            working_file file{folder / name};
-            const fs::path original = m_origin / file.path;
-            const path_match relation = relation_of(file.path);
-            std::error_code ignored;
-            const fs::file_status status = fs::status(original, ignored);
-            if (relation == path_match::whole || !fs::exists(status)) continue;
-            if (fs::is_directory(status)) {
-                if (fs::equivalent(original, m_spec.folder, ignored)) continue;
-                if (!is_store(original, true) && ::access(original.c_str(), R_OK | X_OK) == 0) m_unopened.push_back(m_files.size());
-            } else if (fs::is_regular_file(status) && !is_store(original, false) && ::access(original.c_str(), R_OK) == 0) {
-                file = stamped(m_origin, file.path, form::copy);
-            }
-            m_files.push_back(std::move(file));
-        }
+    std::optional<working_file> classify(const fs::path& path) const {
+        path_match relation = std::max(match_path(m_spec.checkpoints, path), match_path(m_spec.metrics_file, path));
+        for (const std::string& each : m_spec.inputs) relation = std::max(relation, match_path(each, path));
+        const fs::path original = m_origin / path;
+        std::error_code ignored;
+        const fs::file_status status = fs::status(original, ignored);
+        const bool is_folder = fs::is_directory(status), is_plain = relation == path_match::none;
+        if (relation == path_match::whole || !fs::exists(status)) return std::nullopt;
+        if (is_folder && fs::equivalent(original, m_spec.folder, ignored)) return std::nullopt;
+        const fs::path real = is_plain && fs::is_symlink(original, ignored) ? fs::canonical(original, ignored) : fs::path();
+        if (is_within(real, m_origin) && !is_within(real, m_spec.folder))
+            return working_file{path, form::link, real.lexically_relative(original.parent_path())};  // leads to the trial's own copy
+        const bool is_readable =
+            (is_folder || fs::is_regular_file(status)) && ::access(original.c_str(), is_folder ? R_OK | X_OK : R_OK) == 0;
+        const bool is_constant = is_plain && is_mounted_read_only(original) && !is_mounted_read_only(m_origin);
+        if (!is_readable || is_constant || is_store(original, is_folder)) return working_file{path, form::link, original};
+        return is_folder ? working_file{path, form::directory} : stamped_copy(m_origin, path);
     }
 
-    void limit_copies() {
-        std::vector<working_file*> copies;
-        for (working_file& each : m_files) {
-            if (each.kind == form::copy) copies.push_back(&each);
-        }
-        std::stable_sort(copies.begin(), copies.end(), [](const working_file* a, const working_file* b) { return a->size < b->size; });
-        std::uintmax_t total = 0;
-        for (working_file* const each : copies) {
-            total += std::min(each->size, max_copied_bytes + 1);
-            if (total > max_copied_bytes) each->kind = form::too_big;
-        }
-    }
-
-    const fs::path& m_origin;
     const program_spec& m_spec;
-    std::vector<working_file> m_files;
-    std::vector<std::size_t> m_unopened;  // the folders of the next level
-    std::vector<std::size_t> m_large;
+    fs::path m_origin;
+    listing m_taken;
+    std::vector<std::string> m_excess;  // the largest last
 };
 
 }  // namespace
@@ -161,14 +155,13 @@ bool is_script_name(const fs::path& path) {
     return std::find(extensions.begin(), extensions.end(), path.extension().string()) != extensions.end();
 }
 
-std::vector<working_file> list_working_files(const fs::path& origin, const program_spec& spec) {
-    return directory_walk(origin, spec).run();
-}
+void check_working_directory(const fs::path& origin, const program_spec& spec) { directory_walk(origin, spec).refuse_excess(); }
 
 std::uint64_t hash_sources(const fs::path& origin, const program_spec& spec) {
     constexpr std::array<std::string_view, 5> settings{".yaml", ".yml", ".toml", ".ini", ".cfg"};
     std::uint64_t hash = 0;
-    for (const working_file& each : list_working_files(origin, spec)) {
+    const directory_walk found(origin, spec);
+    for (const working_file& each : found.files()) {
         const bool is_setting = std::find(settings.begin(), settings.end(), each.path.extension().string()) != settings.end();
         if (each.kind != form::copy || !(is_setting || is_script_name(each.path))) continue;
         std::ostringstream contents;
@@ -179,11 +172,12 @@ std::uint64_t hash_sources(const fs::path& origin, const program_spec& spec) {
 }
 
 void working_copy::add(const fs::path& origin, const fs::path& folder, const program_spec& spec) {
-    m_origin = origin;
+    const directory_walk found(origin, spec);
+    found.refuse_excess();
     m_folder = fs::canonical(folder);
     const fs::path partial = beside(m_folder, ".partial");  // a kill must not leave half a file in the folder
     fs::remove(partial);
-    for (working_file& each : list_working_files(origin, spec)) {
+    for (working_file each : found.files()) {
         const fs::path original = origin / each.path, own = m_folder / each.path;
         std::error_code failure;
         if (fs::canonical(own.parent_path(), failure) != own.parent_path()) continue;  // an earlier attempt has put a link there
@@ -194,8 +188,8 @@ void working_copy::add(const fs::path& origin, const fs::path& folder, const pro
         }
         if (each.kind == form::directory) {
             fs::create_directory(own);
-        } else if (each.kind != form::copy) {
-            fs::create_symlink(original, own);
+        } else if (each.kind == form::link) {
+            fs::create_symlink(each.target, own);
         } else {
             fs::copy_file(original, partial, failure);
             if (failure && !is_there(original)) continue;
@@ -203,23 +197,18 @@ void working_copy::add(const fs::path& origin, const fs::path& folder, const pro
                 throw fs::filesystem_error("cannot copy a file for the trial; name what trials only read as an `input`", original, failure);
             fs::last_write_time(partial, each.time);
             fs::rename(partial, own);
-            each = stamped(m_folder, each.path, form::copy);
+            each = stamped_copy(m_folder, each.path);
         }
         m_added.push_back(std::move(each));
     }
 }
 
 bool working_copy::is_costly() const noexcept {
+    constexpr std::size_t many_entries = 500;
+    constexpr std::uintmax_t many_bytes = std::uintmax_t{32} << 20;
     std::uintmax_t bytes = 0;
-    for (const working_file& each : m_added) bytes += each.kind == form::copy ? each.size : 0;
-    return m_added.size() > max_entries / 8 || bytes > max_copied_bytes / 8;
-}
-
-std::string working_copy::find_changed_original() const {
-    for (const working_file& each : m_added) {
-        if (each.kind == form::too_big && !is_unchanged(m_origin / each.path, each)) return each.path.string();
-    }
-    return {};
+    for (const working_file& each : m_added) bytes += each.size;
+    return m_added.size() > many_entries || bytes > many_bytes;
 }
 
 void working_copy::remove() noexcept {
@@ -227,7 +216,7 @@ void working_copy::remove() noexcept {
         const fs::path own = m_folder / each->path;
         std::error_code ignored;
         const fs::file_status status = fs::symlink_status(own, ignored);
-        const bool is_ours = fs::is_symlink(status)     ? fs::read_symlink(own, ignored) == m_origin / each->path
+        const bool is_ours = fs::is_symlink(status)     ? fs::read_symlink(own, ignored) == each->target
                              : fs::is_directory(status) ? each->kind == form::directory
                                                         : each->kind == form::copy && is_unchanged(own, *each);
         // The trial may have replaced a folder with a link, and what lies behind that is not its own.
