@@ -152,8 +152,7 @@ public:
         accept_files(partition, std::vector<written_file>(staged.empty() ? 0 : 1, {staged, rows}));
     }
     /// Publishes the accepted files, and removes all other attempts. Files without rows are left out, unless none has any.
-    virtual void commit(const ledger_change& change) = 0;
-    void commit() { commit({}); }
+    virtual void commit(const ledger_change& change = {}) = 0;
     /// Makes `abort` remove the accepted files too.
     virtual void discard_staged() noexcept = 0;
     /// Removes the staged files, except the accepted ones of a resumable write.

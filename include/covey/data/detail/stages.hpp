@@ -70,12 +70,19 @@ struct physical_plan {
     std::string shape{};                           ///< of a result that is written or stored: `explain` without the paths of the sources
 };
 
+/// Returns the branches of all stages, in order.
+inline std::vector<const branch*> branches_of(const physical_plan& what) {
+    std::vector<const branch*> all;
+    for (const stage_plan& each_stage : what.stages) {
+        for (const branch& each : each_stage.branches) all.push_back(&each);
+    }
+    return all;
+}
+
 inline std::vector<const scan_plan*> scans_of(const physical_plan& what) {
     std::vector<const scan_plan*> all;
-    for (const stage_plan& each_stage : what.stages) {
-        for (const branch& each : each_stage.branches) {
-            if (const auto* const scan = std::get_if<scan_plan>(&each.input)) all.push_back(scan);
-        }
+    for (const branch* const each : branches_of(what)) {
+        if (const auto* const scan = std::get_if<scan_plan>(&each->input)) all.push_back(scan);
     }
     return all;
 }

@@ -49,14 +49,12 @@ COVEY_INLINE execution::execution(const task_context& here, physical_plan planne
     if (budget == 0) budget = machine_memory_mib() * mib / 2 / std::ssize(members);  // embedded peers need not state their memory
     const std::int64_t derived = std::clamp(budget / (16 * threads_max), mib / 16, 32 * mib);
     layout = {workers, {options.block_kib != 0 ? std::min(std::int64_t{options.block_kib} << 10, 512 * mib) : derived}};
-    for (const stage_plan& each_stage : what.stages) {
-        for (const branch& each : each_stage.branches) {
-            for (const segment& part : each.segments) {
-                if (part.pool) m_skip_limits[part.pool_id] = part.pool->on_error.skipped_max;
-                for (const step& one : part.steps) {
-                    if (const auto* const function = std::get_if<function_step>(&one.what))
-                        m_skip_limits[one.id] = function->on_error.skipped_max;
-                }
+    for (const branch* const each : branches_of(what)) {
+        for (const segment& part : each->segments) {
+            if (part.pool) m_skip_limits[part.pool_id] = part.pool->on_error.skipped_max;
+            for (const step& one : part.steps) {
+                if (const auto* const function = std::get_if<function_step>(&one.what))
+                    m_skip_limits[one.id] = function->on_error.skipped_max;
             }
         }
     }
@@ -137,12 +135,10 @@ COVEY_INLINE std::optional<bad_record> execution::total_failure() {
     if (m_statistics.skipped.empty()) return std::nullopt;
     std::size_t sources = 0;
     bool has_read = false;
-    for (const stage_plan& each_stage : what.stages) {
-        for (const branch& each : each_stage.branches) {
-            if (std::holds_alternative<exchange>(each.input)) continue;
-            ++sources;
-            has_read = has_read || m_outcomes[each.input_id].passed != 0;
-        }
+    for (const branch* const each : branches_of(what)) {
+        if (std::holds_alternative<exchange>(each->input)) continue;
+        ++sources;
+        has_read = has_read || m_outcomes[each->input_id].passed != 0;
     }
     // The last stage of a resumed write has also given the rows that were kept.
     const auto has_failed = [&](const auto& each) {

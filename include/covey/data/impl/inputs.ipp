@@ -31,18 +31,16 @@ inline std::uint64_t hash_options(const source& from) {
 inline std::uint64_t fingerprint_of(const execution& run) {
     std::uint64_t hash = hash_combine(fnv1a(run.what.shape), run.what.code.arguments);
     const auto add = [&hash](std::uint64_t value) { hash = hash_combine(hash, value); };
-    for (const stage_plan& each_stage : run.what.stages) {
-        for (const branch& each : each_stage.branches) {
-            if (const auto* const scan = std::get_if<scan_plan>(&each.input)) {
-                const listing& found = run.listings.at(scan);
-                add(hash_options(scan->from));
-                for (const input_file& file : found.files) add(hash_file(file));
-                add(fnv1a(found.partition_schema + found.schema));
-            } else if (const auto* const memory = std::get_if<memory_node>(&each.input)) {
-                for (const batch& rows : memory->batches) add(hash_contents(rows));
-            } else if (const auto* const stored = std::get_if<stored_node>(&each.input)) {
-                add(stored->blocks->fingerprint());
-            }
+    for (const branch* const each : branches_of(run.what)) {
+        if (const auto* const scan = std::get_if<scan_plan>(&each->input)) {
+            const listing& found = run.listings.at(scan);
+            add(hash_options(scan->from));
+            for (const input_file& file : found.files) add(hash_file(file));
+            add(fnv1a(found.partition_schema + found.schema));
+        } else if (const auto* const memory = std::get_if<memory_node>(&each->input)) {
+            for (const batch& rows : memory->batches) add(hash_contents(rows));
+        } else if (const auto* const stored = std::get_if<stored_node>(&each->input)) {
+            add(stored->blocks->fingerprint());
         }
     }
     return hash;
@@ -277,19 +275,15 @@ inline std::string table_types_for(const execution& run) {
     const schema_ptr table = load_schema(run.appended_columns);
     if (table == nullptr) return {};
     std::vector<std::string> computed;
-    for (const stage_plan& each_stage : run.what.stages) {
-        for (const branch& each : each_stage.branches) {
-            if (each.segments.size() > 1) return {};
-            for (const step& one : each.segments[0].steps) {
-                if (const auto* const function = std::get_if<function_step>(&one.what); function != nullptr && !function->is_filter)
-                    return {};
-                if (const auto* const column = std::get_if<column_step>(&one.what)) computed.push_back(column->name);
-                if (const auto* const explode = std::get_if<explode_step>(&one.what)) computed.push_back(explode->column);
-                if (const auto* const rename = std::get_if<rename_step>(&one.what))
-                    computed.insert(computed.end(), {rename->from, rename->to});
-                if (const auto* const aggregate = std::get_if<aggregate_step>(&one.what)) {
-                    for (const aggregation& result : aggregate->results) computed.push_back(result.name());
-                }
+    for (const branch* const each : branches_of(run.what)) {
+        if (each->segments.size() > 1) return {};
+        for (const step& one : each->segments[0].steps) {
+            if (const auto* const function = std::get_if<function_step>(&one.what); function != nullptr && !function->is_filter) return {};
+            if (const auto* const column = std::get_if<column_step>(&one.what)) computed.push_back(column->name);
+            if (const auto* const explode = std::get_if<explode_step>(&one.what)) computed.push_back(explode->column);
+            if (const auto* const rename = std::get_if<rename_step>(&one.what)) computed.insert(computed.end(), {rename->from, rename->to});
+            if (const auto* const aggregate = std::get_if<aggregate_step>(&one.what)) {
+                for (const aggregation& result : aggregate->results) computed.push_back(result.name());
             }
         }
     }

@@ -19,11 +19,7 @@ COVEY_INLINE bool mentions(const std::vector<std::string>& names, std::string_vi
                        [name](const std::string& each) { return arrow::internal::AsciiEqualsCaseInsensitive(each, name); });
 }
 
-inline std::string listed(const std::vector<std::string>& names) {
-    std::string text;
-    for (const std::string& name : names) text += (text.empty() ? "" : ", ") + name;
-    return text;
-}
+inline std::string listed(const std::vector<std::string>& names) { return arrow::internal::JoinStrings(names, ", "); }
 
 inline column_demand also(column_demand demand, const std::vector<std::string>& names) {
     std::set<std::string> known;

@@ -80,11 +80,9 @@ private:
 };
 
 COVEY_INLINE pool_set::pool_set(const physical_plan& what, const std::vector<member>& members) {
-    for (const stage_plan& each_stage : what.stages) {
-        for (const branch& each : each_stage.branches) {
-            for (const segment& part : each.segments) {
-                if (part.pool) m_pools.try_emplace(part.pool_id, entry{&*part.pool, part.pool->options.min_instances});
-            }
+    for (const branch* const each : branches_of(what)) {
+        for (const segment& part : each->segments) {
+            if (part.pool) m_pools.try_emplace(part.pool_id, entry{&*part.pool, part.pool->options.min_instances});
         }
     }
     // The pools with the most specific needs are placed first.

@@ -35,16 +35,14 @@ inline const top_step* top_of_input(const branch& what) {
 
 /// Returns true if a user's code may make some tasks much slower than others.
 inline bool calls_user(const physical_plan& what) {
-    const auto calls = [](const branch& each) { return calls_user(each); };
-    return std::ranges::any_of(what.stages, [&calls](const stage_plan& each) { return std::ranges::any_of(each.branches, calls); });
+    return std::ranges::any_of(branches_of(what), [](const branch* each) { return calls_user(*each); });
 }
 
 inline bool has_join(const physical_plan& what) {
-    const auto joins = [](const branch& each) {
-        const auto* const from = std::get_if<exchange>(&each.input);
+    return std::ranges::any_of(branches_of(what), [](const branch* each) {
+        const auto* const from = std::get_if<exchange>(&each->input);
         return from != nullptr && from->stages.size() == 2;
-    };
-    return std::ranges::any_of(what.stages, [&joins](const stage_plan& each) { return std::ranges::any_of(each.branches, joins); });
+    });
 }
 
 /// Returns the columns that a branch yields, or null if only a user's function can tell.
@@ -223,13 +221,9 @@ private:
 
     /// Returns true if an early filter depends on the columns of this stage.
     bool decides_filter(std::size_t number) const {
-        for (const stage_plan& each_stage : m_run->what.stages) {
-            for (const branch& each : each_stage.branches) {
-                const auto names_it = [number](const early_filter& filter) { return std::ranges::count(filter.left_stages, number) != 0; };
-                if (std::ranges::any_of(each.early_filters, names_it)) return true;
-            }
-        }
-        return false;
+        const auto names_it = [number](const early_filter& filter) { return std::ranges::count(filter.left_stages, number) != 0; };
+        return std::ranges::any_of(branches_of(m_run->what),
+                                   [&](const branch* each) { return std::ranges::any_of(each->early_filters, names_it); });
     }
 
     /// Returns the segments without the early filters that do not apply.

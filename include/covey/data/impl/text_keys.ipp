@@ -58,13 +58,11 @@ public:
                 if (!mentions(m_names, name)) m_names.push_back(name);
             }
         };
-        for (const stage_plan& each_stage : m_run.what.stages) {
-            for (const branch& each : each_stage.branches) {
-                if (const auto* const stored = std::get_if<stored_node>(&each.input)) add(date_keys_of(*stored->blocks));
-                const auto* const scan = std::get_if<scan_plan>(&each.input);
-                if (scan == nullptr) continue;
-                if (const schema_ptr plain = load_schema(m_run.listings.at(scan).plain_keys)) add(plain->field_names());
-            }
+        for (const branch* const each : branches_of(m_run.what)) {
+            if (const auto* const stored = std::get_if<stored_node>(&each->input)) add(date_keys_of(*stored->blocks));
+            const auto* const scan = std::get_if<scan_plan>(&each->input);
+            if (scan == nullptr) continue;
+            if (const schema_ptr plain = load_schema(m_run.listings.at(scan).plain_keys)) add(plain->field_names());
         }
     }
 

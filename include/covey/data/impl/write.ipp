@@ -47,10 +47,6 @@ struct staged_paths final : partition_consumer {
     std::size_t partition;
 };
 
-inline std::string layout_text(const run_layout& layout) {
-    return std::to_string(layout.workers) + " " + std::to_string(layout.sizes.block);
-}
-
 /// Adopts the layout and the partitions of the run that began the write.
 inline void continue_write(execution& run, const output_transaction& to) {
     std::istringstream words(to.layout());
@@ -213,7 +209,7 @@ inline std::string output_name(const output_request& request) {
 inline void identify(const execution& run, output_request& request) {
     const user_code& code = run.what.code;
     request.fingerprint = std::to_string(fnv1a(run.what.shape));
-    request.layout = layout_text(run.layout);
+    request.layout = std::to_string(run.layout.workers) + " " + std::to_string(run.layout.sizes.block);
     request.engine = engine_version;
     request.feed_plan = hash_combine(fnv1a(run.what.shape), code.arguments);
     for (const scan_plan* const scan : scans_of(run.what)) {
