@@ -4,6 +4,7 @@
 
 #include <covey/data/detail/arrow.hpp>
 
+#include <arrow/util/ubsan.h>
 #include <parquet/column_page.h>
 #include <parquet/column_reader.h>
 #include <parquet/schema.h>
@@ -152,7 +153,7 @@ public:
     template <class Value>
     Value* read(row_choice rows, Value* to) {
         const auto append = [&to](const std::uint8_t* values, std::size_t index) {
-            std::memcpy(to++, values + index * sizeof(Value), sizeof(Value));
+            *to++ = arrow::util::SafeLoadAs<Value>(values + index * sizeof(Value));  // after a memcpy, `to` would be loaded again
         };
         if (!m_indices) {
             const std::uint8_t* const values = m_values.data();
