@@ -62,7 +62,7 @@ covey::task<int> examples(std::string folder) {
     expect(total == 5, "a class");
 
     // [split]
-    const std::vector<data::shard<review>> shards = co_await reviews.random_shuffle(42).split(2);
+    const std::vector<data::shard<review>> shards = co_await reviews.random_shuffle(42).split(2, true);
     auto for_rank_0 = shards[0].batches(32);  // a shard can be sent to any peer
     // [/split]
     const std::optional<std::vector<review>> first = co_await for_rank_0.next();

@@ -163,7 +163,9 @@ TEST_CASE("shards are equal, can be read on any peer, and outlive the loss of th
         return numbers(some.begin(), some.end());
     });
     const auto stored = peers[0].run(slow.sort("value").materialize(small_blocks));
-    const auto shards = peers[0].run(stored.split(3));
+    CHECK_THAT(failure_of(peers[0], stored.split(3)), Catch::Contains("9002 rows into 3") && Catch::Contains("split(n, false)"));
+    CHECK(peers[0].run(stored.split(2)).at(1).size() == 4501);
+    const auto shards = peers[0].run(stored.split(3, true));
     CHECK(peers[0].run(stored.split(3, false)).at(1).size() == 3001);
     for (const bool has_lost_a_peer : {false, true}) {
         if (has_lost_a_peer) peers[2].close();

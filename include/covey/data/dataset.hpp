@@ -13,6 +13,7 @@
 #include <cstdint>
 #include <iterator>
 #include <limits>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <typeinfo>
@@ -232,8 +233,8 @@ public:
     /// Runs the plan and keeps its rows on the peers, in memory or on disk, for as long as the result or a plan made from it exists.
     task<dataset> materialize(run_options options = {}) const { return wrap(detail::materialize_rows(m_plan, options)); }
     /// Materializes the rows and divides them into consecutive shards. With `is_equal` all have the same size, so that training ranks take
-    /// the same number of steps, and fewer than `parts` rows at the end are left out.
-    task<std::vector<shard<T>>> split(std::size_t parts, bool is_equal = true, run_options options = {}) const {
+    /// the same number of steps, and fewer than `parts` rows at the end are left out. If it is unset, the rows must divide evenly.
+    task<std::vector<shard<T>>> split(std::size_t parts, std::optional<bool> is_equal = std::nullopt, run_options options = {}) const {
         return wrap(detail::split_rows(m_plan, parts, is_equal, options));
     }
 

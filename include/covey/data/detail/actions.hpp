@@ -7,6 +7,7 @@
 #include <covey/task/stream.hpp>
 
 #include <cstdint>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -28,7 +29,7 @@ stream<batch> rebatch(stream<batch> from, std::size_t size);
 task<batch> collect_rows(plan what, run_options options);
 task<std::int64_t> count_rows(plan what, run_options options);
 task<plan> materialize_rows(plan what, run_options options);
-task<std::vector<shard_ref>> split_rows(plan what, std::size_t parts, bool is_equal, run_options options);
+task<std::vector<shard_ref>> split_rows(plan what, std::size_t parts, std::optional<bool> is_equal, run_options options);
 /// `replaces` is null, or selects the partitions of a Delta table that the rows replace.
 task<void> write_rows(plan what, file_format format, std::string_view path, const write_options& options,
                       const expression* replaces = nullptr);

@@ -87,19 +87,23 @@ private:
     std::shared_ptr<block_set> m_set;
 };
 
-COVEY_INLINE task<std::vector<shard_ref>> split_rows(plan what, std::size_t parts, bool is_equal, run_options options) {
+COVEY_INLINE task<std::vector<shard_ref>> split_rows(plan what, std::size_t parts, std::optional<bool> is_equal, run_options options) {
     constexpr std::size_t parts_max = 1'000'000;
     if (parts == 0 || parts > parts_max) throw data_error("split needs from 1 to 1,000,000 parts");
     if (!std::holds_alternative<stored_node>(what->what)) what = co_await materialize_rows(what, options);
     const std::shared_ptr<block_set> set = std::get<stored_node>(what->what).blocks;
-    const actor<shard_keeper> keeper = co_await spawn_here<shard_keeper>(set);
-
     const auto count = static_cast<std::int64_t>(parts);
     const std::int64_t rows = total_rows(set->blocks());
+    if (!is_equal.has_value() && rows % count != 0) {
+        throw data_error(
+            "cannot split " + std::to_string(rows) + " rows into " + std::to_string(count) +
+            " equal shards; call split(n, false) for sizes that differ by a row, or split(n, true) to leave out the last rows");
+    }
+    const actor<shard_keeper> keeper = co_await spawn_here<shard_keeper>(set);
     const packed handle = packed::from(keeper);
     std::vector<shard_ref> shards;
     for (std::int64_t i = 0, begin = 0; i < count; ++i, begin = shards.back().end) {
-        shards.push_back({handle, begin, begin + rows / count + (!is_equal && i < rows % count ? 1 : 0)});
+        shards.push_back({handle, begin, begin + rows / count + (is_equal == false && i < rows % count ? 1 : 0)});
     }
     co_return shards;
 }
