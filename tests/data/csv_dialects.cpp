@@ -70,6 +70,12 @@ TEST_CASE("CSV titles above the header are left out", "[data][csv]") {
 
     check_error("name\nLee, Ann\nDoe, Bo\n", 1, {"line 2", "csv.skip_lines", "csv.delimiter"});
     check_table("name\nLee, Ann\nDoe, Bo\n", "name: string", {"Lee, Ann", "Doe, Bo"}, {.csv = {.delimiter = ';'}});
+    check_table("note\na;b\nc;d\ne\nf\n", "note: string", {"a;b", "c;d", "e", "f"});
+    check_table("note\na;b\nc\n\nd\ne;f\n", "note: string", {"a;b", "c", "~", "d", "e;f"});
+    const std::string unnamed = "name,comment,\nAnn,fine,\n\nBob,good,late\nCy,3,\n";
+    check_error(unnamed, 1, {"line 4", "csv.skip_lines"});
+    check_table(unnamed, "name: string, comment: string, column_3: string", {"Ann|fine|~", "Bob|good|late", "Cy|3|~"},
+                {.csv = {.skip_lines = 0}});
     check_error("price\n1,5\n2,5\n", 1, {"csv.delimiter"});
     check_table("price\n1,5\n2,5\n", "price: double", {"1.5", "2.5"}, {.csv = {.decimal_point = ','}});
     check_error("a,b\nx,y,z\nu,v,w\n", 2, {"expected 2 fields but found 3", "csv.skip_lines"});

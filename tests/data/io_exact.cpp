@@ -98,20 +98,21 @@ TEST_CASE("wide JSON objects stay structs, and a map's bad lines are named", "[d
     CHECK(scan(with_row_type(path, {arrow::field("id", arrow::int64(), false)})).count() == 6000);
 }
 
-TEST_CASE("a CSV file that lacks the header of the others is noticed", "[data][io]") {
+TEST_CASE("a CSV file that lacks the header of the others is refused", "[data][io]") {
     const temporary_directory folder;
     folder.write("a.csv", "name,city\nAda,London\n");
     folder.write("b.csv", "Alan,Wilmslow\nGrace,Arlington\n");
-    const auto doubt = [](const source& from) {
+    const auto check = [](const source& from) {
         const listing files = list_files(from);
-        return check_headers(from, files, inspect_files(from, files, 1 << 20, nullptr).schemas).value_or(bad_record{}).text();
+        check_headers(from, files, inspect_files(from, files, 1 << 20, nullptr).schemas);
     };
-    CHECK_THROWS_WITH(doubt(at(folder.path())), Contains("b.csv") && Contains("a.csv") && Contains("header"));
-    CHECK_THAT(doubt({.paths = {folder.path()}, .csv = {.header = csv_header::present}}), Contains("may lack its header"));
-    CHECK_THAT(doubt(with_row_type(folder.file("b.csv"), {arrow::field("name", arrow::utf8()), arrow::field("city", arrow::utf8())})),
-               Contains("names no field"));
+    CHECK_THROWS_WITH(check(at(folder.path())), Contains("b.csv") && Contains("a.csv") && Contains("header"));
+    CHECK_NOTHROW(check({.paths = {folder.path()}, .csv = {.header = csv_header::present}}));
+    const arrow::FieldVector fields{arrow::field("name", arrow::utf8()), arrow::field("city", arrow::utf8())};
+    CHECK_THROWS_WITH(check(with_row_type(folder.file("b.csv"), fields)), Contains("names no field") && Contains("csv.header"));
     folder.write("b.csv", "Name,country\nAlan,England\n");
-    CHECK(doubt(at(folder.path())).empty());
+    CHECK_NOTHROW(check(at(folder.path())));
+    CHECK_NOTHROW(check(with_row_type(folder.path(), fields)));
 }
 
 TEST_CASE("a shard whose samples are not adjacent is refused", "[data][io]") {

@@ -40,7 +40,7 @@ TEST_CASE_METHOD(fixture, "a message names the option that would tidy a CSV file
     CHECK(warnings("a.csv", "id, code\n1, A1\n").empty());
     CHECK(warnings("a.csv", "id,code\n1 ,\" A1\"\n,\n").empty());
     CHECK_THAT(warnings("a.csv", "id,code\n,\n1,A1\n"), Contains("line 2") && Contains("csv.empty_rows"));
-    CHECK_THAT(warnings("a.csv", "name,comment,\nAnn,fine,\n\nBob,good,late\nCy,3,\n"), Contains("line 1") && Contains("skip_lines"));
+    CHECK_THAT(warnings("a.csv", "Report,,\nBy,Ann,\n,,\nid,a,b\n1,2,3\n"), Contains("line 2") && Contains("skip_lines"));
     CHECK(warnings("a.csv", "Report,,\n\nid,a,b\n1,2,3\n").empty());
 }
 

@@ -116,10 +116,12 @@ inline head_table split_head(std::string_view text, bool complete, std::int64_t 
     const auto is_wide = [](const head_record& each) { return each.fields.size() > 1; };
     const auto are_alike = [&](const head_record& a, const head_record& b) { return is_wide(a) && a.fields.size() == b.fields.size(); };
     if (records.empty()) return table;
-    if (is_wide(records.front()) || is_wide(records.back()) ||
-        std::adjacent_find(records.begin(), records.end(), are_alike) != records.end()) {
+    // One column of text has a delimiter now and then, whereas a table below a title has it in most rows.
+    const auto first = std::ranges::find_if(records, is_wide);
+    const bool is_usual = 2 * std::count_if(first, records.end(), is_wide) > records.end() - first;
+    const bool has_table = is_wide(records.back()) || std::adjacent_find(first, records.end(), are_alike) != records.end();
+    if (first == records.begin() || (has_table && is_usual) || (records.size() > 1 && are_alike(records.back(), records.end()[-2])))
         table.width = common_width(records, 2);
-    }
     return table;
 }
 
@@ -143,6 +145,11 @@ inline head_table choose_delimiter(std::string_view text, bool complete, std::in
         if (table.width > 1 && (!best || rank(table) < rank(*best))) best = std::move(table);
     }
     return best ? *std::move(best) : split_head(text, complete, line, options.decimal_point == ',' ? ';' : ',', options);
+}
+
+inline std::string two_headers(std::int64_t other_line) {
+    return "cannot tell whether this line or " + line_position(other_line) +
+           " is the header; set csv.skip_lines to the number of lines above the header";
 }
 
 /// Returns the index of the header: the first record after titles, comments and a block of notes that ends with a blank row.
@@ -170,9 +177,7 @@ inline std::size_t find_header(const head_table& table, const std::string& path)
     }
     if (!std::all_of(records.begin(), first, is_comment) && !heads_data(first) && (!first->after_blank || first->has_data)) {
         fail_at(path, records[0].line,
-                "cannot tell whether this line or " + line_position(first->line) +
-                    " is the header; set csv.skip_lines to the number of lines above the header, or csv.delimiter if " +
-                    literal(table.delimiter) + " does not separate the columns");
+                two_headers(first->line) + ", or csv.delimiter if " + literal(table.delimiter) + " does not separate the columns");
     }
     return static_cast<std::size_t>(first - records.begin());
 }
@@ -262,6 +267,7 @@ inline void read_header(const head_table& table, const csv_read_options& options
     for (std::size_t i = 0; i <= index; ++i) {
         const head_record& each = table.records[i];
         const bool is_alike = each.fields.size() == header.fields.size() && each.filled > 1 && each.filled + 1 >= header.filled;
+        if (i == 0 && index != 0 && is_alike && !name_like_data(each)) fail_at(path, each.line, two_headers(header.line));
         if (i < index && is_alike && file.other_header == 0) file.other_header = each.line;
         // A stray quote in a title is harmless unless it takes in further lines.
         if (each.fault != quote_fault::none && (i == index || each.next_line > each.line + 1))

@@ -184,9 +184,8 @@ void set_json_columns(split& part, const std::string& schema);
 /// Returns the saved columns of a split of a CSV file that have these names, or all if there are no names.
 std::string infer_csv_split(const source& from, const split& part, const std::vector<std::string>& names);
 
-/// Throws if a CSV file seems to lack the header that another has. Returns that doubt instead if the user has said that all have one.
-std::optional<bad_record> check_headers(const source& from, const listing& files,
-                                        const std::vector<std::pair<std::string, std::string>>& schemas);
+/// Throws if a CSV file has none of the names of another of its width, or of the row type, unless csv.header is set.
+void check_headers(const source& from, const listing& files, const std::vector<std::pair<std::string, std::string>>& schemas);
 
 struct united_columns {
     schema_ptr marked{};    ///< of the source, with `mixed_key` and `period_key`

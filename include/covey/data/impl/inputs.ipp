@@ -332,7 +332,7 @@ inline task<inspected_scan> inspect_scan(execution* run, const branch* what, sca
     if (const auto earlier = run->earlier_columns.find(scan); earlier != run->earlier_columns.end() && !earlier->second.empty())
         found.schemas.emplace(found.schemas.begin(), "the files that were appended", earlier->second);
     environment& env = service_host::of(co_await get_context()).calls().env();
-    if (const std::optional<bad_record> doubt = check_headers(scan->from, all, found.schemas)) env.log(log_level::warning, doubt->text());
+    check_headers(scan->from, all, found.schemas);
     if (all.format == file_format::json_lines && !is_schema_known) co_await infer_whole_json(run, &shared.from, &all, &found);
     if (all.format == file_format::csv && !is_schema_known) co_await infer_whole_csv(run, &shared.from, &scan->columns, &found);
 

@@ -237,9 +237,10 @@ COVEY_INLINE inspection inspect_files(const source& from, const listing& files, 
     return result;
 }
 
-COVEY_INLINE std::optional<bad_record> check_headers(const source& from, const listing& files,
-                                                     const std::vector<std::pair<std::string, std::string>>& schemas) {
-    if (files.format != file_format::csv || from.csv.header == csv_header::absent) return std::nullopt;
+COVEY_INLINE void check_headers(const source& from, const listing& files, const std::vector<std::pair<std::string, std::string>>& schemas) {
+    if (files.format != file_format::csv || from.csv.header != csv_header::automatic) return;
+    const std::string remedy = "; add the header, or set csv.header to absent if no file has one, or to present if all do";
+    const schema_ptr row = load_schema(from.row_schema);
     std::set<std::string> names;
     std::map<int, const std::string*> by_width;  // the first file with so many columns
     for (const auto& [file, saved] : schemas) {
@@ -249,21 +250,12 @@ COVEY_INLINE std::optional<bad_record> check_headers(const source& from, const l
         for (const auto& field : own->fields()) added.insert(arrow::internal::AsciiToLower(field->name()));
         for (const std::string& name : added) shares_name = !names.insert(name).second || shares_name;
         const auto [like, is_new_width] = by_width.emplace(own->num_fields(), &file);
-        if (shares_name || is_new_width || added.empty()) continue;
-        bad_record doubt{file, "",
-                         "its first line has none of the column names of " + *like->second + ", so one of them may lack its header"};
-        if (from.csv.header == csv_header::present) return doubt;
-        doubt.cause += "; add the header, or set csv.header to absent if no file has one, or to present if all do";
-        throw data_error(std::move(doubt));
-    }
-    const schema_ptr row = load_schema(from.row_schema);
-    for (const auto& [file, saved] : schemas) {
-        const schema_ptr own = load_schema(saved);
+        if (!shares_name && !is_new_width && !added.empty())
+            io::fail(file, "its first line has none of the column names of " + *like->second + ", so one may lack its header" + remedy);
         const auto is_there = [&own](const auto& field) { return find_column(*own, field->name()) >= 0; };
-        if (row == nullptr || own->num_fields() != row->num_fields() || std::ranges::any_of(row->fields(), is_there)) continue;
-        return bad_record{file, "", "its first line names no field of the row type; set csv.header to absent if it is not a header"};
+        if (row != nullptr && !added.empty() && own->num_fields() == row->num_fields() && std::ranges::none_of(row->fields(), is_there))
+            io::fail(file, "its first line names no field of the row type" + remedy);
     }
-    return std::nullopt;
 }
 
 COVEY_INLINE united_columns unite_columns(const source& from, const listing& files,
