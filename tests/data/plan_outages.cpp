@@ -200,6 +200,17 @@ private:
         m_removed.merge(files.extract(number).mapped());
     }
 
+    /// Moves the rows of a file and a new one to another file, in any order.
+    void compact_input(int number) {
+        strings lines{R"({"value":7})"};
+        std::ifstream from(folder.file(name_of(number)));
+        for (std::string line; std::getline(from, line);)
+            lines.insert(lines.begin() + static_cast<std::ptrdiff_t>(m_random.below(lines.size() + 1)), line);
+        std::ofstream to(m_stray = in + "/all.jsonl");
+        for (const std::string& each : lines) to << each << '\n';
+        remove_file(number);
+    }
+
     void change_something() {
         const other_writer other(folder, "out");
         const std::uint64_t choice = m_random.below(16);
@@ -213,9 +224,8 @@ private:
             write_input(number, static_cast<int>(files[number].size()) + 1);
         } else if (choice == 1 && is_appended) {
             fs::copy(file, m_stray = in + "/copy.jsonl");
-        } else if (choice == 2 && is_appended && files.size() > 1) {  // a compaction of the input
-            std::ofstream(m_stray = in + "/all.jsonl") << covey_test::read_file(file) << "{\"value\":7}\n";
-            remove_file(number);
+        } else if (choice == 2 && is_appended && files.size() > 1) {
+            compact_input(number);
         } else if (choice == 3 && files.size() > 1) {
             remove_file(number);
         } else if (choice == 4 || choice == 5) {
@@ -509,6 +519,30 @@ TEST_CASE_METHOD(nightly_fixture, "an append knows its files by path and content
     CHECK_THAT(write(data::read(add("tuesday", 6, "part"))), Contains("read a folder above both"));
     CHECK(write(feed("*day")).empty());
     CHECK(stored() == numbers{5, 6});
+}
+
+TEST_CASE_METHOD(nightly_fixture, "an append refuses a compaction in any order and format, but not rows that merely recur", "[data]") {
+    const auto rows = [](int first, int end) { return data::range(end).select("value").filter(data::col("value") >= first); };
+    const auto save = [&](const data::dataset<>& some, const std::string& name) {
+        peers[0].run(name.ends_with(".csv") ? some.write_csv(in + "/" + name) : some.write_parquet(in + "/" + name));
+    };
+    fs::create_directory(in);
+    save(rows(0, 3000), "a.csv");
+    CHECK(write(data::read(in)).empty());
+    fs::remove(in + "/a.csv");
+    for (const int half : {0, 1}) {
+        const auto some = rows(0, 3100).filter(data::col("value") % 2 == half).sort(data::descending("value"));
+        save(some.with_column("value", data::col("value").cast("int32")), std::to_string(half) + ".parquet");
+    }
+    CHECK_THAT(write(data::read(in)), Contains(".parquet") && Contains("as after a compaction"));
+    CHECK((stored() == first_numbers(3000)));
+    CHECK(write(data::read(in).with_column("value", data::col("value").cast("int64")), {.overwrite = true}).empty());
+    CHECK(write(data::read(in), only_new).empty());
+    CHECK((stored() == first_numbers(3100)));
+
+    save(rows(0, 10).union_with(rows(5000, 5010)), "next.parquet");
+    CHECK(write(data::read(in)).empty());
+    CHECK(stored().size() == 3120);
 }
 
 TEST_CASE_METHOD(nightly_fixture, "an append takes a copy of a document, and refuses a renamed one", "[data]") {

@@ -99,4 +99,19 @@ TEST_CASE_METHOD(fixture, "the receipts of 0.6 and stored ledgers leave out the 
     CHECK(has_rows(name, rows + old::file_rows));
 }
 
+// The example `dataset` has appended the first two files of the input. Its next run has finished some others, and failed in the last.
+TEST_CASE_METHOD(fixture, "an unfinished append of version 5 goes on, and its ledger recognizes stored rows", "[data]") {
+    fs::copy(covey_test::in_bin_dir("../corpus/samples/staging_v5"), folder.path(), fs::copy_options::recursive);
+    const auto write = [&] {
+        const data::write_options options{.resume = true, .run = {.statistics = &statistics}, .append = true};
+        return failure_of(peers[0], data::read(old::here + "in").write_parquet("out", options));
+    };
+    CHECK(write() == "no failure");
+    CHECK(statistics.resumed_partitions > 0);
+    CHECK(has_rows("out", rows));
+    peers[0].run(data::read("in/0.csv").sort(data::descending("value")).write_csv("in/sorted.csv"));
+    fs::remove("in/0.csv");
+    CHECK_THAT(write(), Contains("sorted.csv") && Contains("compaction"));
+}
+
 }  // namespace covey_test_data_upgrades

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <algorithm>
+#include <array>
 #include <cstdint>
 #include <map>
 #include <set>
@@ -12,14 +13,17 @@
 
 namespace covey::data::detail {
 
+/// The hashes of a few distinct rows of a file, by which a compaction of it is recognized. Unused ones are 0.
+using row_sample = std::array<std::uint64_t, 6>;
+
 /// Hashes that identify an input file. Each is 0 if it is not known.
 struct ledger_entry {
     std::uint64_t name = 0;     ///< its path within the source
     std::uint64_t content = 0;  ///< its bytes and Hive keys; if it was not read for that, its base name, size and time
     std::uint64_t place = 0;    ///< its real path, without the extension of a codec
     std::uint64_t stamp = 0;    ///< its path, size and time
-    std::uint64_t head = 0;     ///< its first rows
-    bool is_unsure = false;     ///< the output may lack some of its rows
+    row_sample sample{};
+    bool is_unsure = false;  ///< the output may lack some of its rows
 
     friend bool operator==(const ledger_entry&, const ledger_entry&) = default;
 };
@@ -128,9 +132,8 @@ struct ledger_change {
 struct offered_file {
     std::string path{};
     ledger_entry entry{};
-    std::uint64_t unread_content = 0;    ///< what stands for its content in the entry of a write that has not hashed it
-    std::vector<std::uint64_t> heads{};  ///< a hash of its first row, of its first two, and so on
-    bool is_one_row = false;             ///< that has its path, so a copy beside it is another row
+    std::uint64_t unread_content = 0;  ///< what stands for its content in the entry of a write that has not hashed it
+    bool is_one_row = false;           ///< that has its path, so a copy beside it is another row
 };
 
 /// The files that a run finds.
@@ -144,7 +147,6 @@ struct present_files {
 /// What a ledger says about a file. A later one takes precedence.
 enum class standing : std::uint8_t {
     unknown,
-    merged,    ///< it begins with the first rows of a file that is gone
     namesake,  ///< a file that is gone had its name, and other content
     copied,    ///< a file with another name had its content
     changed,
@@ -159,7 +161,7 @@ public:
         for (const auto& each : list.entries) {
             const ledger_entry& entry = each.second;
             m_has_names = m_has_names || entry.name != 0;
-            for (const std::uint64_t hash : std::set{entry.name, entry.content, entry.place, entry.stamp, entry.head}) {
+            for (const std::uint64_t hash : std::set{entry.name, entry.content, entry.place, entry.stamp}) {
                 if (hash != 0) m_entries.emplace(hash, &entry);
             }
         }
@@ -181,10 +183,8 @@ public:
     }
 
     standing judge(const offered_file& file, const present_files& present) const {
-        std::vector<std::uint64_t> hashes = file.heads;
-        hashes.insert(hashes.end(), {file.entry.name, file.entry.content, file.entry.place, file.entry.stamp, file.unread_content});
         standing found = standing::unknown;
-        for (const std::uint64_t hash : hashes) {
+        for (const std::uint64_t hash : {file.entry.name, file.entry.content, file.entry.place, file.entry.stamp, file.unread_content}) {
             const auto [first, last] = m_entries.equal_range(hash);
             for (auto each = first; each != last; ++each) found = std::max(found, compare(file, *each->second, present));
         }
@@ -202,8 +202,7 @@ private:
         if (is_in_place) return entry.is_unsure ? standing::unsure : standing::changed;
         const bool is_gone = !present.has(entry);
         if (has_content && (is_gone || (!file.is_one_row && entry.content == file.entry.content))) return standing::copied;
-        if (has_name && is_gone) return standing::namesake;
-        return is_gone && std::ranges::count(file.heads, entry.head) != 0 ? standing::merged : standing::unknown;
+        return has_name && is_gone ? standing::namesake : standing::unknown;
     }
 
     std::unordered_multimap<std::uint64_t, const ledger_entry*> m_entries;  // by each of their hashes

@@ -201,12 +201,15 @@ schema_ptr source_schema(const source& from, const listing& files, const std::ve
 
 struct file_digest {
     std::uint64_t content = 0;
-    std::vector<std::uint64_t> heads{};  ///< see offered_file
+    row_sample sample{};
 };
 
 /// Reads whole files, of which it gets the first splits. `schema` is that of the source, saved.
 std::vector<file_digest> digest_files(const source& from, file_format format, const std::string& schema,
                                       const std::vector<split>& first_splits);
+/// Returns those of the sorted hashes of rows that the splits have, each with its file.
+std::map<std::uint64_t, std::string> find_rows(const source& from, file_format format, const std::string& schema,
+                                               const std::vector<split>& splits, const std::vector<std::uint64_t>& hashes);
 
 /// For a Delta table that has been read before: takes the files into which recorded ones have been compacted out of the listing, and
 /// returns them. The other files of those compactions come back into it. Throws if a file may have recorded rows for another reason.

@@ -43,6 +43,7 @@ public:
         auto mark = [this] { mark_tables(); };
         co_await blocking(mark);
         if (m_new_path.empty()) co_return;
+        co_await refuse_compactions();
         if (m_known != 0 && m_inputs.mixes_rows) {
             refuse("the input has new files, such as " + m_new_path +
                    ", and an aggregate, `distinct`, a limit or a right or full join would combine their rows with those of files that "
@@ -112,6 +113,10 @@ public:
     }
 
 private:
+    // What a user can do about a file that is refused.
+    static constexpr const char* start_again = ", or write all input with `overwrite` and go on with `new_files_only`";
+    static constexpr const char* once = ", or, if its rows are new, append it once without `resume` and go on with `new_files_only`";
+
     struct partition_origin {
         std::size_t source = 0;
         std::set<std::uint64_t> contents;
@@ -134,8 +139,9 @@ private:
         return ids;
     }
 
-    [[noreturn]] void refuse(const std::string& cause, const std::string& file = {}) const {
-        throw data_error(bad_record{file.empty() ? comparable_path(m_request->path) : file, "", "cannot append, because " + cause});
+    [[noreturn]] void refuse(const std::string& cause, const std::string& file = {}, const char* remedy = "") const {
+        throw data_error(
+            bad_record{file.empty() ? comparable_path(m_request->path) : file, "", "cannot append, because " + cause + remedy});
     }
 
     void check_choice(bool output_has_rows) const {
@@ -196,12 +202,10 @@ private:
     void follow_table(std::size_t source, entry_maker& maker) {
         const scan_plan* const scan = m_inputs.all[source].scan;
         listing& files = m_run->listings.at(scan);
-        std::vector<const file_list*> lists = m_other_lists;
-        lists.push_back(&m_own_record->files);
         table_mark last;
         const std::uint64_t place = mark_of(files, 0).place;
         bool was_replaced = false;
-        for (const file_list* const list : lists) {
+        for (const file_list* const list : all_lists()) {
             for (const auto& [id, mark] : list->tables) {
                 if (id == fnv1a(files.table_id) && (last.version < 0 || mark.version > last.version)) last = mark;
                 was_replaced = was_replaced || mark.place == place;
@@ -267,10 +271,6 @@ private:
         standing other = m_others.judge(file, m_present);
         if (!m_is_first && other == standing::namesake) other = standing::unknown;
         const std::string& path = file.path;
-        const std::string start_again = "or write all input with `overwrite` and go on with `new_files_only`";
-        const std::string once =
-            "take it out of the input, or, if its rows are new, append it once without `resume` and go on with "
-            "`new_files_only`";
         switch (std::max(own, other)) {
             case standing::known:
                 if (own != standing::known && !m_request->new_files_only)
@@ -278,28 +278,45 @@ private:
                 return false;
             case standing::unsure:
                 refuse(
-                    "the output may have only some rows of this input, which has changed, had failed rows, was cut by a limit or was "
-                    "added before an overwrite; take it out of the input, " +
-                        start_again,
-                    path);
+                    "the output may have only some rows of this input, which has changed, had failed rows, was cut by a limit or was added "
+                    "before an overwrite; take it out of the input",
+                    path, start_again);
             case standing::changed:
-                refuse("this input has changed since its rows were added; restore it, put the new rows in a new file, " + start_again,
-                       path);
+                refuse("this input has changed since its rows were added; restore it, put the new rows in a new file", path, start_again);
             case standing::namesake:
                 refuse(
                     "a file with this path within its source and other content was added; if this is another file, read a folder above "
-                    "both or give the append another name in `feed`. Otherwise restore it, " +
-                        start_again,
-                    path);
-            case standing::copied: refuse("the content of this file was added under another path; " + once, path);
-            case standing::merged:
-                refuse("this file begins with the rows of one that was added and is gone, as after a compaction; " + once, path);
+                    "both or give the append another name in `feed`. Otherwise restore it",
+                    path, start_again);
+            case standing::copied: refuse("the content of this file was added under another path; take it out of the input", path, once);
             case standing::unknown: break;
         }
         const auto [twin, is_first] = m_new_contents.try_emplace(file.entry.content, path);
         if (!is_first && twin->second != path && !file.is_one_row)
-            refuse("this file has the content of " + twin->second + "; " + once, path);
+            refuse("this file has the content of " + twin->second + "; take it out of the input", path, once);
         return true;
+    }
+
+    /// Searches the new files for the rows of recorded ones that are gone.
+    task<void> refuse_compactions() const {
+        std::vector<row_sample> samples;
+        for (const file_list* const list : all_lists()) {
+            for (const auto& each : list->entries) {
+                if (each.second.sample[0] != 0 && !m_present.has(each.second)) samples.push_back(each.second.sample);
+            }
+        }
+        for (const recorded_input& input : m_inputs.all) {
+            if (input.scan == nullptr) continue;
+            const std::string path = co_await find_sample(m_run, &m_run->inspected.at(input.scan), &samples);
+            const std::string cause = "this file has rows of one that was added and is gone, as after a compaction";
+            if (!path.empty()) refuse(cause + "; take all files of that compaction out of the input" + start_again, path, once);
+        }
+    }
+
+    std::vector<const file_list*> all_lists() const {
+        std::vector<const file_list*> lists = m_other_lists;
+        lists.push_back(&m_own_record->files);
+        return lists;
     }
 
     void admit(std::size_t source, const std::vector<offered_file>& offers) {

@@ -91,22 +91,29 @@ inline std::int64_t split_bytes_for(const execution& run, const scan_plan* scan,
     return std::clamp(bytes / (64 * layout.workers), std::min<std::int64_t>(size_min, 4 << 10), layout.sizes.block / 2);
 }
 
+/// Divides files or splits into consecutive groups, and returns the result of the remote call that `call` makes for each.
+template <class Result, class Item, class Call>
+task<std::vector<Result>> call_for_groups(const execution* run, const std::vector<Item>* items, Call call) {
+    constexpr std::int64_t items_per_call_max = 256;
+    const std::int64_t count = std::ssize(*items);
+    std::vector<Result> results(even_partitions(run->layout, count, divide_up(count, items_per_call_max)));
+    const auto border = [&](std::size_t i) { return items->begin() + even_border(count, i, results.size()); };
+    // NOLINTNEXTLINE(cppcoreguidelines-avoid-capturing-lambda-coroutines): it outlives its calls
+    const auto call_one = [&](std::size_t i) -> task<void> {
+        const std::vector<Item> some(border(i), border(i + 1));
+        results[i] = co_await call(some);
+    };
+    co_await for_each_index(0, results.size(), static_cast<std::size_t>(2 * run->workers), call_one);
+    co_return results;
+}
+
 inline task<inspection> inspect_listing(execution* run, std::int64_t split_bytes, const source* from, const listing* all,
                                         const std::optional<expression>* filter, const std::optional<ranking>* order) {
-    constexpr std::int64_t files_per_call_max = 256;
-    const std::int64_t files = std::ssize(all->files);
-    std::vector<inspection> found(even_partitions(run->layout, files, divide_up(files, files_per_call_max)));
-
-    // NOLINTNEXTLINE(cppcoreguidelines-avoid-capturing-lambda-coroutines): it outlives its calls
-    const auto inspect = [&](std::size_t i) -> task<void> {
-        const auto first = all->files.begin();
-        const listing some{all->format,
-                           {first + even_border(files, i, found.size()), first + even_border(files, i + 1, found.size())},
-                           all->schema,
-                           all->partition_schema};
-        found[i] = co_await remote(fn<inspect_with_filter>, *from, some, split_bytes, *filter, *order);
+    const auto inspect = [&](const std::vector<input_file>& some) {
+        return remote(fn<inspect_with_filter>, *from, listing{all->format, some, all->schema, all->partition_schema}, split_bytes, *filter,
+                      *order);
     };
-    co_await for_each_index(0, found.size(), static_cast<std::size_t>(2 * run->workers), inspect);
+    std::vector<inspection> found = co_await call_for_groups<inspection>(run, &all->files, inspect);
     inspection whole;
     std::set<std::string> seen;  // so that the list does not depend on how the files were divided
     for (inspection& each : found) {

@@ -65,8 +65,7 @@ public:
         // A table never changes a file, so the name stands for the content.
         const std::uint64_t content =
             m_is_table ? hash_combine(name, static_cast<std::uint64_t>(file.deleted ? file.deleted->rows : -1)) : unread;
-        return {
-            file.path, {name, content, hash_combine(folder->second, fnv1a(path.substr(base))), hash_file(file)}, unread, {}, m_is_one_row};
+        return {file.path, {name, content, hash_combine(folder->second, fnv1a(path.substr(base))), hash_file(file)}, unread, m_is_one_row};
     }
 
 private:
@@ -89,23 +88,36 @@ inline std::vector<split> first_splits(const inspected_scan& scan) {
 /// Reads files on all peers, to complete their entries. There is an offer for each split.
 inline task<void> hash_contents(execution* run, const scan_input* from, const std::vector<split>* splits,
                                 std::vector<offered_file>* offers) {
-    constexpr std::int64_t files_per_call_max = 256;
-    const std::int64_t files = std::ssize(*splits);
-    if (files == 0) co_return;
-    const std::size_t calls = even_partitions(run->layout, files, divide_up(files, files_per_call_max));
-    // NOLINTNEXTLINE(cppcoreguidelines-avoid-capturing-lambda-coroutines): it outlives its calls
-    const auto hash_some = [&](std::size_t call) -> task<void> {
-        const std::int64_t first = even_border(files, call, calls);
-        const std::vector<split> some(splits->begin() + first, splits->begin() + even_border(files, call + 1, calls));
-        std::vector<file_digest> digests = co_await remote(fn<digest_files>, from->from, from->format, from->schema, some);
-        auto offer = offers->begin() + first;
-        for (file_digest& each : digests) {
-            offer->entry.content = each.content;
-            offer->entry.head = each.heads.empty() ? 0 : each.heads.back();
-            (offer++)->heads = std::move(each.heads);
-        }
+    if (splits->empty()) co_return;
+    const auto hash = [from](const std::vector<split>& some) {
+        return remote(fn<digest_files>, from->from, from->format, from->schema, some);
     };
-    co_await for_each_index(0, calls, static_cast<std::size_t>(2 * run->workers), hash_some);
+    const auto groups = co_await call_for_groups<std::vector<file_digest>>(run, splits, hash);
+    auto offer = offers->begin();
+    for (const std::vector<file_digest>& group : groups) {
+        for (const file_digest& each : group) {
+            offer->entry.content = each.content;
+            (offer++)->entry.sample = each.sample;
+        }
+    }
+}
+
+/// If the scan has all rows of one of the samples, it returns a file that has the first. Otherwise an empty string.
+inline task<std::string> find_sample(execution* run, const inspected_scan* scan, const std::vector<row_sample>* samples) {
+    if (scan->splits.empty() || samples->empty()) co_return std::string();
+    std::vector<std::uint64_t> hashes;
+    for (const row_sample& each : *samples) hashes.insert(hashes.end(), each.begin(), each.end());
+    std::ranges::sort(hashes);
+    const scan_input& from = scan->input;
+    const auto search = [&](const std::vector<split>& some) {
+        return remote(fn<find_rows>, from.from, from.format, from.schema, some, hashes);
+    };
+    std::map<std::uint64_t, std::string> found;
+    auto groups = co_await call_for_groups<decltype(found)>(run, &scan->splits, search);
+    for (auto& each : groups) found.merge(each);
+    const auto is_found = [&found](std::uint64_t hash) { return hash == 0 || found.contains(hash); };
+    const auto whole = std::ranges::find_if(*samples, [&](const row_sample& each) { return std::ranges::all_of(each, is_found); });
+    co_return whole == samples->end() ? std::string() : found.at(whole->front());
 }
 
 inline table_mark mark_of(const listing& table, std::size_t recorded_files) {

@@ -225,7 +225,7 @@ protected:
     }
 
 private:
-    /// A manifest costs an empty file for every two files in its ledger, which only a feed needs without limit.
+    /// A manifest costs an empty file for each file in its ledger, which only a feed needs without limit.
     static constexpr std::size_t loaded_files_max = 10'000;
 
     static bool has_rows_in(const manifest& last) {

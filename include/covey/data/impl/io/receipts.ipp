@@ -54,7 +54,7 @@ inline ledger ledger_of_receipts(const std::vector<std::string>& receipts, const
         }
         for (const std::uint64_t each : hashes) {
             const bool is_place = kind == "files";
-            (is_own ? own : made.loaded).add({0, each, is_place ? each : 0, kind == "done" ? each : 0, 0, is_place});
+            (is_own ? own : made.loaded).add({0, each, is_place ? each : 0, kind == "done" ? each : 0, {}, is_place});
         }
     }
     if (!own.empty() && is_own_whole) made.feeds[request.feed] = {{.plan = request.feed_plan}, std::move(own)};

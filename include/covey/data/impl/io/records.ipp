@@ -126,14 +126,15 @@ inline nlohmann::json encode(const accepted_files& accepted) {
     return json;
 }
 
-/// A file is five hashes, in the order of ledger_entry.
+/// A file is `width` hashes, in the order of ledger_entry.
 inline nlohmann::json encode(const file_list& list) {
     std::array<std::string, 2> texts;
     for (const auto& each : list.entries) {
         const ledger_entry& entry = each.second;
-        texts.at(entry.is_unsure ? 1 : 0) += hashes_text(std::array{entry.name, entry.content, entry.place, entry.stamp, entry.head});
+        texts.at(entry.is_unsure ? 1 : 0) +=
+            hashes_text(std::array{entry.name, entry.content, entry.place, entry.stamp}) + hashes_text(entry.sample);
     }
-    nlohmann::json json{{"files", texts[0]}, {"unsure", texts[1]}, {"tables", nlohmann::json::array()}};
+    nlohmann::json json{{"width", 4 + row_sample().size()}, {"files", texts[0]}, {"unsure", texts[1]}, {"tables", nlohmann::json::array()}};
     for (const auto& [id, mark] : list.tables)
         json["tables"].push_back({{"id", id}, {"place", mark.place}, {"version", mark.version}, {"files", mark.files}});
     return json;
@@ -234,10 +235,15 @@ inline void decode(const nlohmann::json& json, accepted_files& accepted) {
 }
 
 inline void decode(const nlohmann::json& json, file_list& list) {
+    const std::size_t width = json.value("width", std::size_t{5});
     for (const bool is_unsure : {false, true}) {
         const std::vector<std::uint64_t> hashes = parse_hashes(json.at(is_unsure ? "unsure" : "files").get_ref<const std::string&>());
-        for (std::size_t i = 0; i < hashes.size(); i += 5)
-            list.add({hashes[i], hashes.at(i + 1), hashes.at(i + 2), hashes.at(i + 3), hashes.at(i + 4), is_unsure});
+        if (width < 5 || hashes.size() % width != 0) throw std::invalid_argument("a list of files is incomplete");
+        for (std::size_t i = 0; i < hashes.size(); i += width) {
+            ledger_entry entry{hashes[i], hashes[i + 1], hashes[i + 2], hashes[i + 3], {}, is_unsure};
+            std::copy_n(&hashes[i + 4], std::min(width - 4, entry.sample.size()), entry.sample.begin());
+            list.add(entry);
+        }
     }
     for (const nlohmann::json& each : json.at("tables")) {
         list.tables[wire::from_json<std::uint64_t>(each.at("id"))] = {wire::from_json<std::uint64_t>(each.at("place")),
