@@ -342,6 +342,8 @@ covey::task<bool> interpreter::read_frames(std::string received) {
             on_answer(head, std::exchange(bytes, {}));
         } else if (const job_ptr work = find(head.job); work != nullptr && head.is == status::started) {
             m_pool->spawn(enforce_time_limit(shared_from_this(), work));
+        } else if (work != nullptr && head.detail == static_cast<std::uint8_t>(output_kind::item)) {
+            work->add_item(bytes);
         } else if (work != nullptr) {
             work->has_printed = true;
             co_await send_output(work->what.printer, head.detail, bytes);

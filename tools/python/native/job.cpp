@@ -68,6 +68,11 @@ covey::task<outcome> job::follow(worker_slot* held) {
         bool is_watching = false;
         {
             const std::lock_guard lock(m_mutex);
+            if (!m_items.empty()) {
+                outcome items = outcome_of(status::pending, std::exchange(m_items, {}));
+                items.has_printed = has_printed;
+                co_return items;
+            }
             if (m_answer) break;
             m_changed.reset();
             awaited = m_awaited;
@@ -94,6 +99,14 @@ covey::task<outcome> job::follow(worker_slot* held) {
         }
     }
     co_return std::move(*m_answer);
+}
+
+void job::add_item(std::string_view pickle) {
+    {
+        const std::lock_guard lock(m_mutex);
+        m_items += pickle;
+    }
+    m_changed.set();
 }
 
 void job::count_waits(int change) {

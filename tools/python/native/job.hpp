@@ -44,7 +44,10 @@ public:
     /// Gives it its outcome. Returns false if it has one.
     bool settle(outcome answer);
     /// Waits for the outcome, and takes it. While Python waits for other calls, `held` is given up; it may be null. Throws `stopped`.
+    /// Items come first, with the status `pending`, and the job is then to be followed further.
     covey::task<outcome> follow(worker_slot* held);
+    /// Takes the pickle of an item that a generator has yielded before the job's last one.
+    void add_item(std::string_view pickle);
 
     /// A positive sum means that Python waits for other calls.
     void count_waits(int change);
@@ -85,6 +88,7 @@ private:
     covey::event m_changed;
     std::mutex m_mutex;  // guards the rest
     std::optional<outcome> m_answer;
+    std::string m_items;  // at most those of a millisecond
     int m_waits = 0;
     call_set m_polled;
     call_set m_watched;

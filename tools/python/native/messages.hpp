@@ -105,8 +105,8 @@ enum class status : std::uint8_t {
     started,
     lost,  ///< it has not run, because results that it needs are gone
 };
-/// What output is, besides the files 1 and 2.
-enum class output_kind : std::uint8_t { log_record = 3, warning, drawn, file_part, last_files, failure };
+/// What output is, besides the files 1 and 2. An `item` of a generator stays with its job.
+enum class output_kind : std::uint8_t { log_record = 3, warning, drawn, file_part, last_files, failure, item };
 /// @}
 
 /// How a call or actor uses its interpreter.

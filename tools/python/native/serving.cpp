@@ -75,7 +75,9 @@ covey::stream<outcome> items_of(order what, std::uint64_t gpus, std::vector<cove
     process = std::move(opening.process);
     next.variables = opening.what.variables;
     opening = {};
-    for (;;) {
+    for (bool was_running = false;;) {
+        const bool is_running = answer.is == status::pending;
+        if (is_running) answer.is = status::returned;
         const bool is_last = answer.is != status::returned;
         if (is_last && process != nullptr) pool->give_back(std::exchange(process, nullptr));
         answer.by = host.calls().self();
@@ -85,8 +87,13 @@ covey::stream<outcome> items_of(order what, std::uint64_t gpus, std::vector<cove
         worker_slot held(*pool, here);
         if (!held.try_take()) co_await held.take();
         const covey::time_point began = pool->workers().now();
-        step = std::make_shared<job>(next, generator, here);
-        process->send(step);
+        // After a step with several items, the next is a batch, so that its items wake nobody.
+        const bool is_batch = std::exchange(was_running, is_running) && !process->kind.is_threaded;
+        if (!is_running && is_batch) step = std::make_shared<job>(next, generator, here);
+        if (!is_running && (!is_batch || process->run_batch({step}) == 0)) {
+            step = std::make_shared<job>(next, generator, here);
+            process->send(step);
+        }
         answer = co_await step->follow(&held);
         if (answer.is == status::crashed)
             answer = failure_of(covey::errc::peer_lost, "the process of " + next.how.title + " has ended: " + answer.data.bytes);
