@@ -64,9 +64,7 @@ import shop
 from shop import LOCK, rounded
 IS_ORACLE = hasattr(covey, "IS_ORACLE")
 covey.init({workers})
-import numpy
 FOLDER = sys.argv[2]
-MAPPED = numpy.memmap(f"{{FOLDER}}/mapped", "i8", "w+", shape=40)
 SEEN, MODELS, FEE, WEIGHT, weights, trained = [], {{}}, 1, 1, None, None
 RATE, TABLE, model, results = 1, [1], None, []
 ALIAS = {{"table": TABLE}}
@@ -227,6 +225,8 @@ random.seed(0)
 actors = [covey.remote(Walker).remote(0)]
 """
 
+MAPPING = 'import numpy; MAPPED = numpy.memmap(f"{FOLDER}/mapped", "i8", "w+", shape=40)'
+
 # In each, {n} is a small number, {i} the number of the line, and {actor} one of the actors.
 STEPS = [
     "RATE = {n}",
@@ -293,6 +293,7 @@ def generate(seed):
         choose.choice(STEPS).format(n=choose.randrange(1, 6), i=index, actor=f"actors[{choose.randrange(9)} % len(actors)]")
         for index in range(40)
     ]
+    lines[:0] = [MAPPING] * any("MAPPED" in each for each in lines)  # the import takes as long as the rest
     return START.format(workers=choose.randrange(1, 4), early=choose.choice(["", "import shop"])) + "\n".join([*lines, "show()"])
 
 
@@ -319,8 +320,17 @@ def test_a_script_prints_what_it_prints_with_a_forked_pool(seed):
     compare(seed)
 
 
+@pytest.fixture(scope="module")
+def address(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("daemons")
+    with pytest.MonkeyPatch.context() as patch:
+        patch.chdir(folder)
+        patch.setenv("XDG_RUNTIME_DIR", str(folder))
+        with daemons({name: {} for name in "abc"}, patch, folder) as first:
+            yield first
+
+
 @pytest.mark.unsanitized
 @pytest.mark.parametrize("seed", seeds() if "COVEY_PYTHON_SEEDS" in os.environ else range(10, 12))
-def test_a_script_prints_the_same_on_three_daemons(seed, monkeypatch, tmp_path):
-    with daemons({name: {} for name in "abc"}, monkeypatch, tmp_path) as address:
-        compare(seed, PEERD, "run", "--address", address, "-n", "4", "--threads", "1", "--working-dir", "project")
+def test_a_script_prints_the_same_on_three_daemons(seed, address):
+    compare(seed, PEERD, "run", "--address", address, "-n", "4", "--threads", "1", "--working-dir", "project")
