@@ -51,6 +51,7 @@ plugins:
             docstring_section_style: list # tables are too wide for a phone
             extensions: [python_api.py]
             filters: ["!^_", "!^([A-Z]|Array)$", "^__(call|enter|iter|aiter|await)__$"] # the second hides type variables
+            inherited_members: [map, map_futures, map_as_completed]
             members_order: [__all__, source]
             merge_init_into_class: true
             separate_signature: true

@@ -23,6 +23,11 @@ int fake_launch(int result) {
 // Stands for cudaGetDevice.
 int fake_current_device(void) { return current == &references ? used_device : 0; }
 
+int cuGetErrorName(int result, const char** name) {
+    *name = result == 700 ? "CUDA_ERROR_ILLEGAL_ADDRESS" : result == 710 ? "CUDA_ERROR_ASSERT" : 0;
+    return *name == 0;
+}
+
 int cuInit(unsigned flags) {
     references += flags == 0;
     return success;

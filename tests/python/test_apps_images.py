@@ -255,24 +255,15 @@ def test_a_process_in_a_sandbox_is_used_as_a_popen(root):
     assert script(text).stderr == ""
 
 
-def test_unread_output_of_a_sandbox_is_bounded_and_causes_no_deadlock(root):
+def test_unread_output_of_a_sandbox_is_bounded_and_waits_until_the_timeout(root):
     text = f"""
         import threading, time
         import covey, pytest
-        from covey import _sandbox_process
 
-        _sandbox_process._STALL_S, size = 0.5, 20 << 20
+        size = 20 << 20
         covey.init(1)
         with covey.Sandbox(covey.Image({root!r})) as box:
-            process = box.start("cat")
-            with pytest.raises(covey.ResourceError, match="16 MiB of its stdout were unread"):
-                process.stdin.write(bytes(size))
-            assert process.stdout.read(16 << 20) == bytes(16 << 20)
-            pytest.raises(covey.ResourceError, process.stdout.read)
-            pytest.raises(covey.ResourceError, box.start("cat", "/dev/zero").wait)
-            process = box.start("sh", "-c", "cat /dev/zero >&2")
-            with pytest.raises(covey.ResourceError, match="stderr"):
-                process.stdout.readline()
+            pytest.raises(covey.TimedOutError, box.start("cat", "/dev/zero", timeout=2).wait)
 
             process = box.start("cat")
             process.stdout.close()

@@ -171,7 +171,7 @@ def test_the_ranks_of_a_host_see_each_others_gpus(gpus, size, own, option):
     seen = json.loads(done.stdout)
     visible = seen[0][3]
     assert seen == [[str(rank), str(size), "0", visible, own[rank]] for rank in range(size)]
-    assert sorted(visible.split(",")) == list("4567")[: gpus * size] and "share a host" not in done.stderr
+    assert sorted(visible.split(",")) == list("4567")[: gpus * size]
 
 
 @pytest.mark.usefixtures("driver")
@@ -196,17 +196,16 @@ def test_a_rank_can_see_only_its_own_gpu():
     assert not done.stderr
 
 
-@pytest.mark.parametrize("option", ["host", "own", None])
-def test_a_rank_that_sees_several_mig_devices_is_reported(option):
+@pytest.mark.parametrize(("option", "count"), [("host", 2), ("own", 1), (None, 1)])
+def test_a_rank_sees_only_its_own_mig_device_by_default(option, count):
     """CUDA may show it only one: NVIDIA's MIG User Guide, "CUDA Device Enumeration"."""
     done = script(GANG % (1, 2, option), CUDA_VISIBLE_DEVICES="MIG-a,MIG-b")
-    assert done.stderr.count("among them MIG devices") == (option == "host")
+    assert [each[3].count("MIG-") for each in json.loads(done.stdout)] == [count] * 2
 
 
-def test_workers_that_divide_a_host_are_reported():
+def test_workers_that_divide_a_host_count_as_hosts():
     done = script(GANG % (2, 2, "host"), *RUN, "-n", "3", "--threads", "1", "--isolate", **FOUR_GPUS)
     assert [each[:3] for each in json.loads(done.stdout)] == [["0", "1", "0"], ["0", "1", "1"]]
-    assert "each worker counts as a host" in done.stderr
 
 
 def test_ranks_that_share_a_gpu_cannot_select_it_by_their_rank():

@@ -85,13 +85,13 @@ def test_an_actor_ends_although_it_is_referred_to_and_other_objects_are_reported
     """)
     names = {"cache", "signal", "module", "class", "shared"}
     assert {each.stem for each in Path().glob("*.saved")} == names
-    assert done.stderr and all("without running Cache.__del__" in line for line in done.stderr.splitlines())
+    assert not done.stderr
     for name in names:
         with zipfile.ZipFile(f"{name}.zip") as archive:
             assert archive.namelist() == ["entry"]
 
 
-def test_a_destructor_that_a_daemon_thread_prevents_is_reported():
+def test_an_actor_that_a_daemon_thread_uses_ends_without_its_destructor():
     done = script("""
         import sys, threading, time, covey
         covey.init(1)
@@ -111,7 +111,7 @@ def test_a_destructor_that_a_daemon_thread_prevents_is_reported():
         poller = covey.remote(Poller).remote()
         poller.start.remote().result()
     """)
-    assert "without running Poller.__del__" in done.stderr and len(done.stderr.splitlines()) == 1
+    assert not done.stderr
 
 
 @pytest.mark.parametrize(("ending", "launcher"), [("", []), ("", [*RUN, "-n", "2"]), ("covey.shutdown()", [])], ids=["exit", "peerd", "shutdown"])
@@ -202,7 +202,7 @@ def test_a_process_that_does_not_exit_is_killed_and_reported():
 
 def test_what_tasks_and_actors_leave_unfinished_is_reported():
     text = """
-        import asyncio, os, subprocess, covey
+        import asyncio, os, covey
         covey.init(2)
         class Server:
             async def upload(self):
@@ -212,13 +212,12 @@ def test_what_tasks_and_actors_leave_unfinished_is_reported():
                     os.mkdir("closed")
             async def start(self):
                 self.task, self.failed = asyncio.create_task(self.upload()), covey.remote(divmod).remote(1, 0)
-                subprocess.Popen(["sleep", "600"])
                 await asyncio.wait([self.failed])
         server = covey.remote(Server).remote()
         server.start.remote().result()
     """
     done = script(text, code=1)
-    for text in ("background tasks: Server.upload", "kills the program sleep", "ZeroDivisionError"):
+    for text in ("background tasks: Server.upload", "ZeroDivisionError"):
         assert text in done.stderr
     assert Path("closed").exists()
 

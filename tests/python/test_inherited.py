@@ -57,8 +57,9 @@ def test_a_worker_s_import_empties_no_file():
         with covey.Executor(1) as pool:
             pool.submit(logs.say, "b").result()
             assert "mode 'a'" in str(pool.submit(report.add, "b").exception())
-            with open("both", "w+") as file:
-                assert "pass its path" in str(pool.submit(print, "lost", file=file).exception())
+            for mode in "w+", "r":
+                with open("both", mode) as file:
+                    assert "pass its path" in str(pool.submit(print, "lost", file=file).exception())
         logs.say("c")
         assert open("log").read().split() == ["ERROR:root:" + each for each in "abc"] and open("out").read() == "kept\\n"
     """)
@@ -73,7 +74,6 @@ def test_an_assignment_on_a_handle_is_refused():
         class Model:
             def __init__(self): self.rate = 1
         for handle in Model.remote(), covey.Pool(Model, 1), covey.Gang(Model, 1):
-            handle.note = 2
             try:
                 handle.rate = 2
             except AttributeError as error:
@@ -83,16 +83,14 @@ def test_an_assignment_on_a_handle_is_refused():
     """)
 
 
-def test_views_and_the_offsets_of_files_are_kept():
-    done = script(r"""
+def test_a_view_of_a_global_stays_one():
+    done = script("""
         import numpy, covey
-        with open("text", "wb") as out: out.write(b"a\r\n\xc3\xa9\r\nd\r\n")
-        files = [open("text", encoding="utf-8", newline=each) for each in (None, "")]
         table = numpy.zeros((2, 3), order="F")
         row = table[1, ::-1]
-        def work(offset):
-            table[1, 0] = offset
-            return list(row), [(each.seek(offset), each.readline()) for each in files]
+        def work(value):
+            table[1, 0] = value
+            return list(row)
         with covey.Executor(1, initializer=int) as pool:
             assert list(pool.map(work, [3, 7])) == [work(3), work(7)]
     """)

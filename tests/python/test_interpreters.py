@@ -270,32 +270,17 @@ def test_a_cycle_of_actors_is_reported(names):
     """)
 
 
-def test_a_cycle_through_await_or_concurrent_methods_is_reported():
+def test_a_cycle_through_await_is_reported():
     script("""
-        import io, os, re, sys, time, covey
+        import covey
         covey.init(2)
-        sys.stderr = log = io.StringIO()
-        def ask_back(actor):
-            os.mkdir("in " + os.urandom(8).hex())
-            while sum(each.startswith("in ") for each in os.listdir()) < 4:
-                time.sleep(0.01)
-            return covey.remote(lambda: actor.answer.remote().result()).remote()
-        class Plain:
-            def block(self, itself):
-                return ask_back(itself).result()
+        class Async:
+            async def wait(self, itself):
+                return await covey.remote(lambda: itself.answer.remote().result()).remote()
             def answer(self):
                 return 1
-        class Async(Plain):
-            async def wait(self, itself):
-                return await ask_back(itself)
-        serial, blocked = (covey.remote(max_concurrency=limit)(Async).remote() for limit in (1, None))
-        threads = covey.remote(max_concurrency=2)(Plain).remote()
-        stuck = [blocked.block.remote(blocked), threads.block.remote(threads), threads.block.remote(threads)]
+        serial = covey.remote(max_concurrency=1)(Async).remote()
         assert isinstance(serial.wait.remote(serial).exception(), covey.DeadlockError)
-        expected = "Async has .* blocks its event loop", "Plain has .* all 2 that may run"
-        while not all(re.search(each, log.getvalue()) for each in expected):
-            time.sleep(0.05)
-        covey.cancel(stuck)
     """)
 
 

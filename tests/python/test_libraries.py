@@ -165,7 +165,7 @@ def test_a_grid_search_gives_the_serial_result_while_a_worker_is_killed(tmp_path
     np.testing.assert_array_equal(parallel.cv_results_["mean_test_score"], serial.cv_results_["mean_test_score"])
 
 
-def test_a_global_data_frame_or_model_is_restored_only_after_a_change():
+def test_a_global_data_frame_or_model_keeps_the_changes_of_its_process():
     done = script("""
         import covey, pandas
         from sklearn.preprocessing import StandardScaler
@@ -177,9 +177,9 @@ def test_a_global_data_frame_or_model_is_restored_only_after_a_change():
         def work(_):
             changed["x"] += 4
             return changed.x.tolist(), fitted.transform([[3]]).item(), unfitted.partial_fit([[1]]).n_samples_seen_
-        assert covey.remote(work).map(range(3)) == [([5, 6], 2, 1)] * 3
+        assert sorted(covey.remote(work).map(range(3))) == [([1 + 4 * each, 2 + 4 * each], 2, each) for each in (1, 2, 3)]
     """)
-    assert [name for name in ("read", "changed", "fitted", "unfitted") if repr(name) in done.stderr] == ["changed", "unfitted"]
+    assert not done.stderr
 
 
 def test_a_notebook():
@@ -232,7 +232,7 @@ def test_autoreload_reaches_tasks_and_actors():
     """)
 
 
-def test_a_library_s_changed_object_in_a_module_is_reported():
+def test_a_library_s_changed_object_in_a_module_is_sent():
     write(
         "conf.py",
         """
@@ -246,6 +246,6 @@ def test_a_library_s_changed_object_in_a_module_is_reported():
         covey.init(1)
         assert covey.remote(conf.read).remote().result() == conf.read()
         conf.RATES["EUR"] = 2.0
-        covey.remote(conf.read).remote().result()
+        assert covey.remote(conf.read).remote().result() == conf.read()
     """)
-    assert "conf.RATES.values[0] differs" in done.stderr and done.stderr.count("warning") == 1
+    assert not done.stderr

@@ -178,6 +178,28 @@ def test_a_module_starts_again_after_a_change_or_an_executor_and_its_caches_stay
     """)
 
 
+def test_a_cache_goes_when_the_script_changes_a_variable_that_it_uses():
+    write(
+        "models.py",
+        """
+        import config, functools, os
+        class Model:
+            def __init__(self): self.rate = config.scale(1)
+        @functools.cache
+        def load(): return Model().rate
+        @functools.cache
+        def other(): return os.urandom(8)
+        """,
+    )
+    check("""
+        import functools, models
+        own = functools.cache(lambda: config.RATE)
+        mark = call(models.other)
+        for config.RATE in 1, 2, 3:
+            assert call(lambda: (models.load(), own(), models.other())) == (config.RATE, config.RATE, mark)
+    """)
+
+
 def test_an_initializer_s_value_stays():
     check("""
         config.configure("script")

@@ -103,6 +103,14 @@ def test_of_the_daemon_s_folder_only_the_files_of_calls_arrive(address):
     assert sorted(map(str, Path().rglob("*"))) == ["old.txt", "out", "out/final", "script.py"]
 
 
+def test_calls_follow_the_script_into_a_new_folder(address):
+    text = """
+        os.makedirs("new/inner"), os.chdir("new/inner")
+        call(Path("out").write_text, "1")
+    """
+    assert "warning" not in run(f"1, address={address!r}, working_dir='.'", text) and Path("new/inner/out").read_text() == "1"
+
+
 def test_a_conflict_fails_the_script_and_keeps_both_files(address):
     text = """
         for name in "old.txt", "new.txt":

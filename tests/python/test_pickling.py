@@ -13,13 +13,26 @@ def test_identities_and_subclasses_are_the_script_s():
         class Second(Rule): pass
         covey.remote(Second().__repr__).remote().result()
         assert covey.remote(lambda: Rule.__subclasses__()).remote().result() == [First, Second]
-        SKIP, rule = object(), Rule()
+        SKIP, rule = object(), Rule
         index = covey.remote(lambda value: [SKIP, rule, marks.END, dataclasses.MISSING].index(value))
         values = [SKIP, rule, marks.END, dataclasses.MISSING]
         assert index.map(values) == [index.remote(each).result() for each in values] == [0, 1, 2, 3]
         assert covey.remote(lambda: SKIP).remote().result() is SKIP
     """)
     assert not done.stderr
+
+
+def test_what_only_a_child_process_can_use_is_refused_with_a_remedy():
+    script("""
+        import multiprocessing, covey, pytest
+        covey.init(1)
+        for shared in multiprocessing.Lock(), multiprocessing.Queue(), multiprocessing.Value("i"):
+            with pytest.raises(covey.Error, match="multiprocessing.Manager"):
+                covey.Executor(initializer=id, initargs=[shared])
+        with multiprocessing.get_context("fork").Manager() as manager:
+            with covey.Executor(initializer=lambda lock: lock.acquire(), initargs=[lock := manager.Lock()]) as executor:
+                assert executor.submit(abs, -1).result() == 1 and not lock.acquire(False)
+    """)
 
 
 def test_dispatchers_enumerations_modules_exceptions_and_executors_are_sent():

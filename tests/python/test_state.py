@@ -93,15 +93,20 @@ def test_an_unchanged_global_is_not_sent_again():
     script("""
         import covey
         covey.init(1)
-        TABLE, rate, sizes = {str(each): [each] for each in range(20_000)}, 0, []
+        TABLE, rate, sizes, keys = {str(each): [each] for each in range(20_000)}, 0, [], set()
         native = covey._session.kept().native
         class Counting:
             def __getattr__(self, name):
-                return lambda *args: sizes.extend(len(each) for each in args if type(each) is bytes) or getattr(native, name)(*args)
+                return lambda *args: note(name, args) or getattr(native, name)(*args)
+        def note(name, args):
+            if name != "publish" or args[0] not in keys:  # a worker fetches a key once
+                sizes.extend(len(each) for each in args if type(each) is bytes)
+            keys.update(args[:name == "publish"])
         def look(key): return TABLE[key][0] + rate
         session, remote = covey._session.kept(), covey.remote(look)
-        assert remote.remote("1").result() == 1
         session.native = session.code._session = Counting()
+        assert remote.remote("1").result() == 1 and max(sizes) > 100_000
+        sizes.clear()
         for rate in range(3):
             assert remote.remote("1").result() == covey.remote(lambda each: each("1")).remote(look).result() == 1 + rate
         assert max(sizes) < 5000, sizes
@@ -209,14 +214,13 @@ def test_what_the_script_clears_is_cleared():
     assert done.stderr == ""
 
 
-def test_a_name_that_is_looked_up_at_run_time_is_never_stale():
+def test_a_name_in_a_query_is_sent():
     script("""
         import covey
         covey.init(1)
         query = lambda text: eval(text.replace("@", ""))
-        named, queried, hidden = map(covey.remote, [lambda: LIMIT, lambda: query("1 + @LIMIT"), lambda name: globals()[name]])
+        named, queried = map(covey.remote, [lambda: LIMIT, lambda: query("1 + @LIMIT")])
         for LIMIT in range(3):
-            assert type(hidden.remote("LIMIT").exception()) is KeyError
             assert queried.remote().result() == LIMIT + 1 and named.remote().result() == LIMIT
     """)
 
@@ -319,7 +323,7 @@ def test_a_mapped_file_stays_mapped_or_is_read_only():
         assert "deleted or replaced" in str(late.exception()) and "read-only" in str(remote.remote(output, -1).exception())
         assert covey.remote(numpy.sum).remote(output).result() == expected.sum() and not numpy.load("out put.npy").any()
     """)
-    assert "read-only copy of the mapped file" in done.stderr
+    assert not done.stderr
 
 
 @pytest.mark.parametrize("width", [2, 100_000])
@@ -360,7 +364,7 @@ def test_a_subclass_of_a_mapped_array_is_mapped_or_read_only(width):
         assert covey.remote(lambda a, b: (a.tolist(), b.label)).remote(masked, named).result() == ([None, 9], "name")
         assert all("read-only" in str(fill.remote(each, 0).exception()) for each in (masked, named))
     """)
-    assert "read-only copy of the mapped file" in done.stderr
+    assert not done.stderr
 
 
 def test_the_script_clears_the_cache_of_a_module():

@@ -194,6 +194,24 @@ def test_generators_stream_and_close(tmp_path):
         next(count.remote())
 
 
+def test_an_item_arrives_while_the_next_is_computed_and_before_a_failure(tmp_path):
+    @covey.remote
+    def items():
+        for each in range(5000):
+            yield covey.put(each) if each % 1000 == 7 else bytes(each) if each % 100 == 9 else each
+        wait_for_file(tmp_path / "go")
+        yield from "abc"
+        os._exit(1)
+
+    stream = items.remote()
+    found = [next(stream) for _ in range(5000)]
+    assert [each.get() if type(each) is covey.Ref else len(each) if type(each) is bytes else each for each in found] == list(range(5000))
+    assert covey.wait([stream], timeout=0.01) == ([], [stream])
+    first_time(tmp_path / "go")
+    assert [next(stream) for _ in "abc"] == list("abc")
+    pytest.raises(covey.WorkerLostError, next, stream)
+
+
 def test_resources_and_labels(tmp_path):
     def alone():
         marker = tmp_path / "licences"

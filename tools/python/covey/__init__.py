@@ -15,35 +15,8 @@ from ._actor_pool import ActorPool
 from ._actors import ActorClass, ActorHandle, get_actor, get_or_create, kill, stop
 from ._cancelling import cancel
 from ._context import Context, context
-from ._control_errors import (
-    AccessDeniedError,
-    CommitError,
-    ConflictError,
-    InvalidRequestError,
-    NotFoundError,
-    StartError,
-    UnreachableError,
-    UpgradeRequiredError,
-)
-from ._exceptions import (
-    ActorLostError,
-    ActorNotFoundError,
-    CodeMismatchError,
-    CppError,
-    DeadlockError,
-    DeploymentError,
-    Error,
-    FencedError,
-    GroupBrokenError,
-    NameTakenError,
-    ObjectLostError,
-    RemoteTraceback,
-    ResourceError,
-    ShutdownError,
-    SuspendedError,
-    TimedOutError,
-    WorkerLostError,
-)
+from ._control_errors import *
+from ._exceptions import *
 from ._executor import Executor
 from ._future import Future
 from ._gangs import Gang, Reservation

@@ -9,7 +9,7 @@ import types
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
-from . import _mapped, _session
+from . import _mapped, _proxy, _session
 from ._actors import ActorHandle
 from ._protocol import ATOMS
 from ._waiting import wait
@@ -19,32 +19,21 @@ _MAX_QUEUED = 1 << 22
 _MIN_SHARED_BYTES = 64 << 10
 
 
-class _Reader(pickle.Unpickler):
-    kept: list[Any]
-
-    def persistent_load(self, index: int) -> Any:
-        return self.kept[index]
-
-
-class _Snapshot(pickle.Pickler):
+class _Snapshot:
     """A value as it was at `submit`. Code, handles, futures and mapped files stay themselves."""
 
     def __init__(self, value: Any, earlier: "_Snapshot | None" = None) -> None:
         """It shares the large pieces that `earlier` has too, so that queued calls hold one copy of a common argument."""
         self._value, self._kept, buffers, file = value, list[Any](), list[pickle.PickleBuffer](), io.BytesIO()
-        super().__init__(file, 5, buffer_callback=buffers.append)
         try:
-            self.dump(value)
+            _proxy.Pickler(file, self._keep, buffer_callback=buffers.append).dump(value)
             pieces = [file.getvalue(), *(bytes(each.raw()) for each in buffers)]
         except Exception:  # noqa: BLE001  # the function may pass on only a part of it
             pieces = []
-        self.clear_memo()
         known = {each: each for each in earlier.pieces if len(each) >= _MIN_SHARED_BYTES} if earlier else {}
         self.pieces: list[bytes] = [known.get(each, each) for each in pieces]
-        file.close()
-        buffers.clear()
 
-    def persistent_id(self, value: Any) -> int | None:
+    def _keep(self, value: Any) -> int | None:
         kind = type(value)
         is_shared = issubclass(kind, (type, types.FunctionType, concurrent.futures.Future)) or kind.__module__.startswith("covey.")
         if not is_shared and kind is not object and not (kind in (str, bytes) and len(value) > 256) and not _mapped.file_of(value):
@@ -57,9 +46,7 @@ class _Snapshot(pickle.Pickler):
         now = _Snapshot(self._value)
         if not self.pieces or (now.pieces == self.pieces and list(map(id, now._kept)) == list(map(id, self._kept))):
             return self._value
-        reader = _Reader(io.BytesIO(self.pieces[0]), buffers=map(bytearray, self.pieces[1:]))
-        reader.kept = self._kept
-        return reader.load()
+        return _proxy.Unpickler(io.BytesIO(self.pieces[0]), self._kept.__getitem__, buffers=map(bytearray, self.pieces[1:])).load()
 
 
 class ActorPool:

@@ -2,33 +2,27 @@
 
 import builtins
 import contextlib
-import dis
 import functools
 import inspect
 import os
 import pickle
 import sys
-import threading
 import time
 import types
-from collections.abc import Generator
-from typing import TYPE_CHECKING, Any, Generic, NamedTuple, TypeVar
+from collections.abc import Callable
+from typing import Any, Generic, NamedTuple, TypeVar
 
 from . import _channel, _code, _kept, _native, _pickling, _session
 from ._calls import dump_call, futures_of, prepare
 from ._code import Wrapper
-from ._errors import error
 from ._exceptions import ActorNotFoundError, NameTakenError, ShutdownError
-from ._future import Future, Outcome, finish
+from ._future import finish
 from ._options import FOR_ACTORS, FOR_METHODS, Options
-from ._pickling import is_importable, look_up
 from ._streams import Stream
 
-if TYPE_CHECKING:
-    from ._gangs import Gang
-    from ._pools import Pool
-
 T = TypeVar("T")
+M = TypeVar("M", bound="Method")
+H = TypeVar("H", bound="Handle[Any]")
 _MAX_ROUNDS = 100
 _SUPER = "_covey_super"
 
@@ -46,47 +40,6 @@ class Description(NamedTuple):
     held: str  # its resources
     gang: str
     visible_gpus: str = ""  # the option of its gang
-    attributes: tuple[str, ...] = ()  # the public ones that its class or constructor names
-
-
-def check_assignment(description: Description, name: str) -> None:
-    """A program may keep its own notes on a handle, so only the names that the actor uses are refused."""
-    if name in description.attributes:
-        raise AttributeError(f"assigning {description.title}.{name} on a handle would not change the actor; call a method that sets it")
-
-
-def _attributes_of(kind: type) -> tuple[str, ...]:
-    names = {name for base in kind.__mro__ for name, each in vars(base).items() if not callable(each)}
-    for base in kind.__mro__:
-        if code := getattr(vars(base).get("__init__"), "__code__", None):
-            names.update(each.argval for each in dis.get_instructions(code) if each.opname == "STORE_ATTR")
-    return tuple(sorted(name for name in names if not name.startswith("_")))
-
-
-class _OwnCall(Future[Any]):
-    """An actor's call of itself, which may need the thread that has made it."""
-
-    identity = ""
-
-    def _refuse_to_wait(self, blocks_thread: bool) -> None:
-        actor = _running_actor()
-        if actor is None or actor.description.identity != self.identity or self._call.is_done():
-            return
-        if not actor.description.is_concurrent or (blocks_thread and actor.thread == threading.get_ident()):
-            raise error("an actor waits for a call of itself, which cannot start before this method ends", "deadlock_suspected")
-
-    def _wait(self, timeout: float | None) -> Outcome:
-        self._refuse_to_wait(blocks_thread=True)
-        return super()._wait(timeout)
-
-    def __await__(self) -> Generator[Any, None, Any]:
-        self._refuse_to_wait(blocks_thread=False)
-        return super().__await__()
-
-
-def _running_actor() -> Any:
-    job = _channel.current.get()
-    return None if job is None or job.is_done else job.actor
 
 
 def is_generator(function: Any) -> bool:
@@ -134,37 +87,67 @@ def method_options(title: str, name: str, retries: int | None) -> Options:
     return Options({"retries": retries}, FOR_METHODS, "a method", f"{title}.{name}")
 
 
-class ActorMethod:
-    """A method of an actor, as its handle gives it."""
+class Method:
+    """An attribute of a `Handle`."""
 
-    def __init__(self, actor: "ActorHandle[Any]", name: str, options: Options) -> None:
-        self._actor, self._name, self._options = actor, name, options
+    def __init__(self, owner: Any, name: str, options: Options) -> None:
+        self._owner, self._name, self._options = owner, name, options
+
+    def options(self: M, **options: float | None) -> M:  # noqa: PYI019
+        """Returns the same method with `timeout`, `time_limit`, `retries` or `returns`; see `covey.remote`."""
+        return type(self)(self._owner, self._name, self._options.updated(options))
+
+    def __call__(self, *args: Any, **kwargs: Any) -> None:
+        raise TypeError(f"call a method of an actor, pool or gang with {self._name}.remote(...)")
+
+
+class Handle(Generic[M]):
+    """An actor, pool or gang, whose attributes are the public methods of its class."""
+
+    _description: Description
+    _method: Callable[..., M]  # takes its name
+    _stop: Callable[..., None]
+    _kill: Callable[..., None]
+
+    def __getattr__(self, name: str) -> M:
+        if (name.startswith("_") and name != "__call__") or name not in self._description.methods:
+            raise AttributeError(f"the actor has no method {name!r}")
+        return self._method(name)
+
+    def __setattr__(self, name: str, value: Any) -> None:
+        if not name.startswith("_"):
+            place = f"{self._description.title}.{name}"
+            raise AttributeError(f"assigning {place} on a handle would not change the actor; call a method that sets it")
+        super().__setattr__(name, value)
+
+    def __dir__(self) -> list[str]:
+        return list(self._description.methods)
+
+    def __enter__(self: H) -> H:  # noqa: PYI019
+        return self
+
+    def __exit__(self, kind: type[BaseException] | None, *rest: object) -> None:
+        self._stop() if kind is None else self._kill()
+
+    def __repr__(self) -> str:
+        return f"<covey.{type(self).__name__} of {self._description.title}>"
+
+
+class ActorMethod(Method):
+    """A method of an actor, as its handle gives it."""
 
     def remote(self, /, *args: Any, **kwargs: Any) -> Any:
         """Starts a call, with arguments as for a remote function. Returns a Future, or a Stream if the method is a generator."""
-        actor = self._actor
+        actor = self._owner
         session, description = actor._session, actor._description
         session.require_workers()
         options, target = self._options.native, (actor._native, description.is_concurrent, *prepare(session, self._name, args, kwargs))
         if description.methods[self._name] and not self._options.returns:
             return Stream(session.native.generate(options, *target), session)
-        call = session.native.call_method(options, session.actor_calls, *target)
-        caller = _running_actor()
-        if caller is None or caller.description.identity != description.identity or self._options.returns:
-            return futures_of(call, session, self._options)
-        own = _OwnCall(call, session)
-        own.identity = description.identity
-        return own
-
-    def options(self, **options: float | None) -> "ActorMethod":
-        """Returns the same method with `timeout`, `time_limit`, `retries` or `returns`; see `covey.remote`."""
-        return ActorMethod(self._actor, self._name, self._options.updated(options))
-
-    def __call__(self, *args: Any, **kwargs: Any) -> None:
-        raise TypeError(f"call a method of an actor with {self._name}.remote(...)")
+        return futures_of(session.native.call_method(options, session.actor_calls, *target), session, self._options)
 
 
-class ActorHandle(Generic[T]):
+class ActorHandle(Handle[ActorMethod], _pickling.Uncopied, Generic[T]):
     """Refers to an instance in a process of its own, whose public methods start in the order of their calls through this handle.
 
     It can be passed to tasks and actors, also while the constructor runs. The handles of one actor are equal. An actor without a name ends
@@ -181,23 +164,17 @@ class ActorHandle(Generic[T]):
     def __init__(self, native: _native.Actor, description: Description, session: _session.Session) -> None:
         self._native, self._description, self._session = native, description, session
 
-    def __setattr__(self, name: str, value: Any) -> None:
-        if not name.startswith("_"):
-            check_assignment(self._description, name)
-        super().__setattr__(name, value)
-
-    def __getattr__(self, name: str) -> ActorMethod:
-        if name.startswith("_") and name != "__call__" or name not in self._description.methods:
-            raise AttributeError(f"the actor has no method {name!r}")
+    def _method(self, name: str) -> ActorMethod:
         return ActorMethod(self, name, method_options(self._description.title, name, self._description.retries))
 
-    def __dir__(self) -> list[str]:
-        return list(self._description.methods)
+    def _stop(self) -> None:
+        finish(self._session.native.stop(self._native), self._session, frees_worker=True)
 
-    def _wait_for_constructor(self) -> None:
-        creation = self._native.creation
-        creation.wait(None, True)
-        finish(creation, self._session)
+    def _kill(self) -> None:
+        session, identity = self._session, self._description.identity
+        while self._follows_creation and not self._native.creation.wait(0.1, True):  # only its creator can cancel that
+            finish(session.native.kill_everywhere(identity), session)
+        finish(session.native.kill(self._native, identity), session, frees_worker=True)
 
     def __reduce__(self) -> tuple[Any, ...]:
         _pickling.links_of_pickle("an actor")
@@ -206,7 +183,7 @@ class ActorHandle(Generic[T]):
             shared = source.share()
             finish(shared.creation, self._session)
             return _follow_actor, (_pickling.write_handle(shared, "an actor"), self._description)
-        self._wait_for_constructor()
+        finish(creation, self._session, frees_worker=True)
         return _read_actor, (_pickling.write_handle(self._native, "an actor"), self._description)
 
     def __eq__(self, other: object) -> bool:
@@ -216,15 +193,6 @@ class ActorHandle(Generic[T]):
 
     def __hash__(self) -> int:
         return hash(self._description.identity)
-
-    def __copy__(self) -> "ActorHandle[T]":
-        return self
-
-    def __deepcopy__(self, memo: object) -> "ActorHandle[T]":
-        return self
-
-    def __repr__(self) -> str:
-        return f"<covey actor {self._description.title}>"
 
 
 def _read_actor(index: int, description: Description) -> ActorHandle[Any]:
@@ -247,12 +215,9 @@ def _follow_actor(index: int, description: Description) -> ActorHandle[Any]:
 class ActorClass(Wrapper, Generic[T]):
     """A class with `@covey.remote`. Calling it makes an ordinary instance."""
 
-    _options: Options
-    _original: "ActorClass[T]"  # the one that has the name in the module
-
     def __init__(self, kind: type[T], options: Options, original: "ActorClass[T] | None" = None) -> None:
         own = {name: getattr(kind, name) for name in ("__module__", "__name__", "__qualname__", "__doc__")}
-        vars(self).update(own, __wrapped__=kind, _options=options, _original=original or self)
+        vars(self).update(own, __wrapped__=kind, _options=options, _derived_from=original)
         if original is None:
             _allow_named_super(kind)
 
@@ -281,7 +246,7 @@ class ActorClass(Wrapper, Generic[T]):
 
     def options(self, **options: Any) -> "ActorClass[T]":
         """Returns the same class with other options; see `covey.remote`."""
-        return ActorClass(self.__wrapped__, self._options.updated(options), self._original)
+        return super().options(**options)  # type: ignore[no-any-return]
 
     def remote(self, /, *args: Any, **kwargs: Any) -> ActorHandle[T]:
         """Starts an actor. Its calls raise what its constructor raises. With a name, this waits for the constructor.
@@ -305,19 +270,11 @@ class ActorClass(Wrapper, Generic[T]):
         actor: ActorHandle[T] = ActorHandle(native, description, session)
         if description.name:
             try:
-                actor._wait_for_constructor()
+                finish(native.creation, session, frees_worker=True)
             except KeyboardInterrupt:
                 session.native.kill(native, description.identity)
                 raise
         return actor
-
-    def __reduce__(self) -> tuple[Any, ...]:
-        kind = self.__wrapped__
-        if is_importable(self, kind):
-            return look_up, (kind.__module__, kind.__qualname__)
-        if self._original is not self:
-            return functools.partial(ActorClass.options, self._original, **self._options.given), ()
-        return ActorClass, (kind, self._options)
 
 
 def dump_constructor(
@@ -326,7 +283,7 @@ def dump_constructor(
     may_outlive_caller = kind._options.given.get("name") or kind._options.given.get("restarts")
     _code.refresh(is_thorough=True)
     data, links, _ = dump_call(None if may_outlive_caller else session, kind._original, args, kwargs, is_constructor=True)
-    description = _describe(kind.__wrapped__, kind._options, gang)._replace(visible_gpus=visible_gpus, attributes=_attributes_of(kind.__wrapped__))
+    description = _describe(kind.__wrapped__, kind._options, gang)._replace(visible_gpus=visible_gpus)
     return description, pickle.dumps((description, session.code.pickled_context(), data), _pickling.PROTOCOL), links
 
 
@@ -389,15 +346,13 @@ def get_actor(name: str) -> ActorHandle[Any]:
         1
     """
     session = _session.kept()
-    call = session.native.find(name)
-    call.wait(None, True)
-    found = finish(call, session)
+    found = finish(session.native.find(name), session, frees_worker=True)
     if found is None:
         raise ActorNotFoundError(f"no actor has the name {name!r}")
     return ActorHandle(found[1][0], pickle.loads(found[0]), session)
 
 
-def stop(actor: "ActorHandle[Any] | Pool[Any] | Gang[Any]") -> None:
+def stop(actor: Handle[Any]) -> None:
     """Waits for the earlier calls through a handle, and ends the actor for all handles, with the programs that it has started.
 
     Args:
@@ -409,14 +364,10 @@ def stop(actor: "ActorHandle[Any] | Pool[Any] | Gang[Any]") -> None:
         >>> actor.pop.remote().exception().code
         'actor_lost'
     """
-    if not isinstance(actor, ActorHandle):
-        return actor._stop()
-    call = actor._session.native.stop(actor._native)
-    call.wait(None, True)
-    finish(call, actor._session)
+    actor._stop()
 
 
-def kill(actor: "ActorHandle[Any] | Pool[Any] | Gang[Any]") -> None:
+def kill(actor: Handle[Any]) -> None:
     """Ends an actor at once, with the programs that it has started. It does not restart, and its unfinished calls raise ActorLostError.
 
     A process that other actors share is not killed. The actor's methods are then stopped as by `cancel`, and the script is warned.
@@ -431,10 +382,4 @@ def kill(actor: "ActorHandle[Any] | Pool[Any] | Gang[Any]") -> None:
         >>> waiting.exception().code
         'actor_lost'
     """
-    if not isinstance(actor, ActorHandle):
-        return actor._kill()
-    while actor._follows_creation and not actor._native.creation.wait(0.1, True):  # only its creator can cancel that
-        finish(actor._session.native.kill_everywhere(actor._description.identity), actor._session)
-    call = actor._session.native.kill(actor._native, actor._description.identity)
-    call.wait(None, True)
-    finish(call, actor._session)
+    actor._kill()

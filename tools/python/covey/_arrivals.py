@@ -16,8 +16,8 @@ class Arrivals:
     def __init__(self, root: str) -> None:
         self.root = os.path.realpath(root)
         self._started_ns = time.time_ns()
-        self._unfinished: dict[tuple[str, int], str] = {}  # a temporary file for each sender
-        self._placed: dict[tuple[str, str], tuple[str, Stamp | None]] = {}  # by origin and path, where each is now
+        self._unfinished: dict[tuple[object, int], str] = {}  # a temporary file for each sender
+        self._placed: dict[tuple[object, str], tuple[str, Stamp | None]] = {}  # by origin and path, where each is now
 
     def take(self, data: bytes) -> str | None:
         """Returns the text of a failure, or None."""
@@ -28,7 +28,9 @@ class Arrivals:
                 raise OSError("it is outside the working directory")
             if part.data is not None:
                 return self._add(part, path)
-            self._remove(part, path)
+            placed, stamp = self._placed.pop((part.origin, path), (path, None))
+            if stamp is not None and stamp == stamp_of(placed):
+                os.remove(placed)
             return None
         except OSError as failure:
             self._discard(part)
@@ -37,11 +39,6 @@ class Arrivals:
     def _discard(self, part: Part) -> None:
         with contextlib.suppress(KeyError, OSError):
             os.remove(self._unfinished.pop((part.origin, part.sender)))
-
-    def _remove(self, part: Part, path: str) -> None:
-        placed, stamp = self._placed.pop((part.origin, path), (path, None))
-        if stamp is not None and stamp == stamp_of(placed):
-            os.remove(placed)
 
     def _add(self, part: Part, path: str) -> str | None:
         sender = part.origin, part.sender

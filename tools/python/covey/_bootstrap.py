@@ -5,6 +5,7 @@ import sys
 
 # The arguments are the first entry of sys.path, and further ones.
 WORKER = """\
+import os, sys
 sys.path[:1] = sys.argv[1:2]
 sys.path += [each for each in sys.argv[2:] if each not in sys.path]
 del os.environ["COVEY_ROLE"], sys.argv[1:]
@@ -25,4 +26,4 @@ def become_worker_if_asked() -> None:
         import zlib
 
         os.environ["PYTHONHASHSEED"] = str(zlib.crc32(os.fsencode(os.environ.get("COVEY_CLUSTER", ""))) or 1)  # one for the whole job
-    os.execv(sys.executable, [sys.executable, "-c", "import os, sys\n" + WORKER, *sys.path])
+    os.execv(sys.executable, [sys.executable, "-c", WORKER, *sys.path])

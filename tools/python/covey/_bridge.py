@@ -11,12 +11,13 @@ import select
 import socket
 import threading
 import time
+import types
 from collections.abc import Callable
 from typing import Any
 
 from . import _native, _new_files
 from ._future import finish
-from ._proxy import NUMBER, Location, receive_message, send_message
+from ._proxy import NUMBER, Location, Pickler, Unpickler, is_closed, receive_message, send_message
 from ._session import Session
 
 _KEPT = (_native.Call, _native.Group, _native.Code, _native.Actor, _native.Input, _native.Items, _native.Blob, _native.Session)
@@ -46,36 +47,16 @@ class _Client:
         self.numbers = itertools.count(1)
         self.finished: queue.SimpleQueue[int] = queue.SimpleQueue()
 
-
-class _Subscriber:
-    """Takes the place of a future in the session."""
-
-    def __init__(self, client: _Client, token: int) -> None:
-        self.done = functools.partial(client.finished.put, token)
-
-
-class _Pickler(pickle.Pickler):
-    client: _Client
-
-    def persistent_id(self, value: Any) -> Any:
-        kind = type(value)
-        if kind not in _KEPT:
+    def refer(self, value: Any) -> Any:
+        if (kind := type(value)) not in _KEPT:
             return None
-        number = next(self.client.numbers)
-        self.client.objects[number] = value
+        self.objects[number := next(self.numbers)] = value
         if kind is _native.Blob:
             return "Blob", number, value.size, _contents(value, _MAX_SENT_AHEAD)
         return ("Code", number, value.key) if kind is _native.Code else (kind.__name__, number)
 
-    def reducer_override(self, value: Any) -> Any:
-        return (bytes, (pickle.PickleBuffer(value),)) if type(value) is _native.Memory else NotImplemented  # type: ignore[arg-type]
-
-
-class _Unpickler(pickle.Unpickler):
-    client: _Client
-
-    def persistent_load(self, identity: Any) -> Any:
-        return _options(identity) if type(identity) is tuple else self.client.objects[identity]
+    def resolve(self, identity: Any) -> Any:
+        return _options(identity) if type(identity) is tuple else self.objects[identity]
 
 
 class _Connection:
@@ -93,9 +74,7 @@ class _Connection:
                 self._answer(receive_message(self._connection))
 
     def _answer(self, request: io.BytesIO) -> None:
-        reader = _Unpickler(request)
-        reader.client = self._client
-        operation, args = reader.load()
+        operation, args = Unpickler(request, self._client.resolve).load()
         job, self._is_own_thread, released = pickle.load(request)
         for number in released:
             self._client.objects.pop(number, None)
@@ -110,27 +89,19 @@ class _Connection:
             self._job = None
             _native.set_parent_job(None)
         file = io.BytesIO()
-        writer = _Pickler(file, pickle.HIGHEST_PROTOCOL)
-        writer.client = self._client
-        writer.dump(answer)
+        Pickler(file, self._client.refer).dump(answer)
         send_message(self._connection, file.getbuffer())
 
     def _wait(self, wait: Callable[[float], Any], seconds: float | None, after_a_while: Callable[[], None] | None = None) -> Any:
         """Returns what `wait` has returned last. Gives up when the interpreter has hung up."""
         deadline = time.monotonic() + (float("inf") if seconds is None else seconds)
         while not (outcome := wait(min(deadline - time.monotonic(), _SLICE_S))) and time.monotonic() < deadline:
-            hangup = select.poll()
-            hangup.register(self._connection, select.POLLRDHUP)
-            if hangup.poll(0):
+            if is_closed(self._connection):
                 break
             if after_a_while is not None:
                 after_a_while()
                 after_a_while = None
         return outcome
-
-    def _count_waits(self, change: int) -> None:
-        if self._job is not None:
-            self._job.count_waits(change)
 
     def session(self) -> _native.Session:
         return self._session.native
@@ -144,32 +115,8 @@ class _Connection:
     def attribute(self, target: Any, name: str) -> Any:
         return getattr(target, name)
 
-    def links(self) -> Any:
-        assert self._job is not None
-        return self._job.links()
-
-    def attach(self, handles: list[Any] | None, parts: list[Any]) -> None:
-        assert self._job is not None
-        self._job.attach(handles, parts)
-
-    def adopt(self, call: _native.Call) -> None:
-        if self._job is not None:
-            self._job.adopt(call)
-
-    def set_exception_text(self, text: str) -> None:
-        if self._job is not None:
-            self._job.set_exception_text(text)
-
-    def describe(self) -> Any:
-        return (0, "", []) if self._job is None else self._job.describe()
-
-    def set_awaited(self, call: _native.Call | None) -> None:
-        if self._job is not None:
-            self._job.set_awaited(call)
-
-    def set_state(self, state: int) -> None:
-        if self._job is not None:
-            self._job.set_state(state)
+    def ask_job(self, name: str, *args: Any) -> Any:
+        return self._job and getattr(self._job, name)(*args)
 
     def deliver_files(self, opened: dict[str, bool]) -> None:
         assert _new_files.outbox is not None
@@ -207,56 +154,48 @@ class _Connection:
     def watch(self, call: _native.Call) -> bool:
         """As `poll`, for a caller that says with the next two operations when it waits."""
         is_done = call.poll()
-        if self._job is not None:
-            self._job.note_watch(call)
+        self.ask_job("note_watch", call)
         return is_done
 
     def begin_wait(self) -> int:
         """Returns the number of the job that waits, or 0."""
-        self._count_waits(1)
+        self.ask_job("count_waits", 1)
         return self._job_number
 
     def end_wait(self, begun: int, is_over: bool) -> None:
         """`begun` is from `begin_wait`, or 0. A wait that has timed out may be repeated, so the task stays without a worker."""
-        if self._job is not None:
-            self._job.count_watched(not is_over)
+        self.ask_job("count_watched", not is_over)
         if begun and (job := _native.find_job(self._client.number, begun)) is not None:  # a thread can outlive its task
             job.count_waits(-1)
         if is_over:
             self._resume()
 
     def wait(self, group: _native.Group, seconds: float | None) -> bool:
-        self._count_waits(1)
-        try:
-            is_done = bool(self._wait(group.wait, seconds))
-        finally:
-            self._count_waits(-1)
+        self.ask_job("count_waits", 1)
+        is_done = bool(self._wait(group.wait, seconds))
+        self.ask_job("count_waits", -1)
         if is_done:
             self._resume()
         return is_done
 
     def wait_for_call(self, call: _native.Call, seconds: float | None, frees_worker: bool) -> tuple[bool, Any]:
-        if self._job is not None and frees_worker and not call.is_done():
-            is_done = self._wait_without_worker(self._job, call, seconds)
-        else:
-            is_done = self._wait(lambda limit: call.wait(limit, False), seconds)
+        job = self._job if frees_worker and not call.is_done() else None
+        is_stuck = job is not None and self._is_own_thread and seconds is None
+        note_wait = functools.partial(self.ask_job, "set_awaited", call) if is_stuck else None  # which lets the runtime find a deadlock
+        if job is not None:
+            job.count_waits(1)
+        is_done = self._wait(lambda limit: call.wait(limit, False), seconds, note_wait)
+        if is_stuck:
+            self.ask_job("set_awaited", None)
+        if job is not None:
+            job.count_waits(-1)
         if is_done and frees_worker:
             self._resume(call)
         return is_done, call.result() if is_done else None
 
-    def _wait_without_worker(self, job: _native.Job, call: _native.Call, seconds: float | None) -> bool:
-        is_stuck = self._is_own_thread and seconds is None
-        note_wait = functools.partial(job.set_awaited, call) if is_stuck else None  # which lets the runtime find a deadlock
-        job.count_waits(1)
-        try:
-            return bool(self._wait(lambda limit: call.wait(limit, False), seconds, note_wait))
-        finally:
-            if is_stuck:
-                job.set_awaited(None)
-            job.count_waits(-1)
-
     def subscribe(self, call: _native.Call, token: int) -> bool:
-        is_pending = self._session.subscribe(_Subscriber(self._client, token), call)  # type: ignore[arg-type]
+        future: Any = types.SimpleNamespace(done=functools.partial(self._client.finished.put, token))
+        is_pending = self._session.subscribe(future, call)
         if not is_pending:
             self._resume(call)
         return is_pending

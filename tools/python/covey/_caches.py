@@ -7,6 +7,8 @@ import weakref
 from collections.abc import Callable
 from typing import Any
 
+from ._protocol import is_plain
+
 Entry = tuple[tuple[Any, ...], dict[str, Any], Any]  # the arguments, keywords and result
 
 _CACHE = type(functools.cache(int))
@@ -37,10 +39,6 @@ def count_clearings(cache: Any) -> int:
     return getattr(cache.cache_clear, "count", 0)
 
 
-def _is_plain(key: Any) -> bool:
-    return all(map(_is_plain, key)) if type(key) in (tuple, frozenset) else key is None or type(key) in (bool, int, float, str, bytes)
-
-
 def _all_entries(cache: Any) -> list[Entry]:
     """Only the garbage collector can list them."""
     parameters, held = cache.cache_parameters(), gc.get_referents(cache)
@@ -68,14 +66,14 @@ def entries_of(cache: Any) -> list[Entry]:
         return received  # type: ignore[no-any-return]
     if not cache.cache_info().currsize or type(cache.__wrapped__) is not types.FunctionType:
         return []
-    return [each for each in _all_entries(cache) if each[2] is not None and _is_plain((*each[0], *each[1].values()))]
+    return [each for each in _all_entries(cache) if each[2] is not None and is_plain((*each[0], *each[1].values()))]
 
 
 def _next_result(*args: Any, _covey_next: Callable[[], Any], **kwargs: Any) -> Any:
     return _covey_next()
 
 
-def fill(cache: Any, entries: list[Entry]) -> None:
+def _fill(cache: Any, entries: list[Entry]) -> None:
     """Replaces its entries. A cache takes them only from its function, so that returns them for a moment."""
     type(cache).cache_clear(cache)
     if not entries:
@@ -99,7 +97,8 @@ def make(function: Callable[..., Any], parameters: dict[str, Any], clearings: in
     return cache
 
 
-def receive(cache: Any, entries: list[Entry]) -> None:
-    """Fills what `make` has returned."""
-    fill(cache, entries)
-    cache.cache_clear.received = entries
+def receive(cache: Any, entries: list[Entry] | None = None) -> None:
+    """Gives a worker's cache the script's entries, by default those that it has had."""
+    count_clearings(cache)
+    cache.cache_clear.received = cache.cache_clear.received or [] if entries is None else entries
+    _fill(cache, cache.cache_clear.received)

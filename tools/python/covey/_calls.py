@@ -1,12 +1,13 @@
 """Turns a function and its arguments into a call."""
 
+import operator
 import pickle
 from collections.abc import Callable
 from typing import Any
 
-from . import _code, _native, _pickling, _sharing
-from ._code import Published
+from . import _code, _native, _pickling, _proxy, _sharing
 from ._draws import ArgumentPickler
+from ._exceptions import Reduced
 from ._future import Future
 from ._globals import Dumped
 from ._objects import Ref
@@ -16,19 +17,6 @@ from ._protocol import ATOMS
 from ._session import Session, is_interpreter, kept
 
 _are_atoms = ATOMS.issuperset
-
-
-class _ValueOf:
-    """An object that is an argument by itself arrives as its value."""
-
-    def __init__(self, ref: Ref[Any]) -> None:
-        self._ref = ref
-
-    def __reduce__(self) -> tuple[Any, ...]:
-        needed = _pickling.links_of_pickle("an object")[2]
-        assert needed is not None
-        needed.append(self._ref._blob)
-        return Ref.get, (self._ref,)
 
 
 def dump_call(
@@ -54,16 +42,17 @@ def dump_call(
     if is_plain:
         data = pickle.dumps((target, args, None, ()), PROTOCOL)
     else:
-        args = tuple(_ValueOf(each) if type(each) is Ref else each for each in args)
-        kwargs = {name: _ValueOf(each) if type(each) is Ref else each for name, each in kwargs.items()}
-        links = [], [], []
+        # An object that is an argument by itself arrives as its value.
+        links = [], [], [each._blob for each in (*args, *kwargs.values()) if type(each) is Ref]
+        args = tuple(Reduced(Ref.get, (each,)) if type(each) is Ref else each for each in args)
+        kwargs = {name: Reduced(Ref.get, (each,)) if type(each) is Ref else each for name, each in kwargs.items()}
         call = target, args, kwargs, retry_on
-        outer = _pickling.swap_array_reducer(None if session is None else _sharing.arguments_of(session).reduce_array)
+        outer, _pickling.state.reduce_array = _pickling.state.reduce_array, _sharing.arguments_of(session).reduce_array if session else None
         try:
-            dumped = Dumped(call, links, None if session is None or is_constructor else session.code.parts) if sets_globals else None
+            dumped = Dumped(call, links, None if session is None or is_constructor else session.code.publish_part) if sets_globals else None
             data, codes = (dumped.data, dumped.codes) if dumped else (_pickling.dump(call, links, ArgumentPickler), [])
         finally:
-            _pickling.swap_array_reducer(outer)
+            _pickling.state.reduce_array = outer
     if len(data) < _sharing.MIN_ARGUMENT_BYTES or session is None:
         return data, links, codes
     links = links or ([], [], [])
@@ -86,29 +75,24 @@ def start(
     session: Session,
     options: Options,
     group: _native.Group,
-    function: Callable[..., Any] | Published,
+    function: Callable[..., Any] | _native.Code,
     args: tuple[Any, ...],
     kwargs: dict[str, Any],
     initializer: _native.Code | None = None,
     scope: int | _native.Code = 0,
 ) -> _native.Call:
     """In place of a scope's number, it takes the context that the call is to have."""
-    published = function if type(function) is Published else session.code.published(function)  # type: ignore[arg-type]
-    target = function.function if type(function) is Published else function
-    code = published.code if published is not None and published.suits((*args, *kwargs.values())) else None
-    data, links, codes = dump_call(session, target if code is None else None, args, kwargs, options.retry_on, is_refreshed=published is None)
+    is_published = type(function) in (_native.Code, _proxy.Code)
+    code: Any = function if is_published else session.code.published(function)  # type: ignore[arg-type]
+    data, links, codes = dump_call(session, function if code is None else None, args, kwargs, options.retry_on, is_refreshed=code is None)
     context = session.code.context(scope) if isinstance(scope, int) else scope
     return session.native.call(options.native, group, code, context.keeping(codes) if codes else context, initializer, data, links)
-
-
-def _first(values: list[Any]) -> Any:
-    return values[0]
 
 
 def _future_of_value(value: Any) -> Future[Any]:
     """Returns a future in place of one whose result is only in the process that has pickled it."""
     session = kept()
-    return Future(start(session, DEFAULT.updated({"retries": 0}), session.calls, _first, ([value],), {}), session)
+    return Future(start(session, DEFAULT.updated({"retries": 0}), session.calls, operator.getitem, ([value], 0), {}), session)
 
 
 Future._from_value = _future_of_value

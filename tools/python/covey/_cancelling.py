@@ -1,7 +1,8 @@
 """`covey.cancel`."""
 
 import concurrent.futures
-from collections.abc import Iterable
+import contextlib
+from collections.abc import Iterable, Iterator
 from typing import Any
 
 from ._future import Future
@@ -36,3 +37,13 @@ def cancel(what: "Future[Any] | Stream[Any] | Iterable[Future[Any] | Stream[Any]
     running = [each for each in reversed(futures) if not each.cancel()]  # queued ones first, or they would take the free workers
     stopped = [isinstance(each, Future) and each._interrupt() for each in running]
     return all(stopped)
+
+
+@contextlib.contextmanager
+def cancelled_by_interrupt(awaited: Iterable[object]) -> Iterator[None]:
+    """Ctrl-C stops the futures that are then among these."""
+    try:
+        yield
+    except KeyboardInterrupt:
+        cancel(each for each in awaited if isinstance(each, Future))
+        raise

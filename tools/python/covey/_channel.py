@@ -48,6 +48,17 @@ def _raise_in_thread(thread: int, kind: type[BaseException] | None) -> None:
     ctypes.pythonapi.PyThreadState_SetAsyncExc(ctypes.c_ulong(thread), None if kind is None else ctypes.py_object(kind))
 
 
+def receive(connection: socket.socket, size: int, start: bytes = b"") -> bytes:
+    """Returns so many bytes, of which `start` has arrived already."""
+    pieces, size = [start] if start else [], size - len(start)
+    while size:
+        pieces.append(connection.recv(size, socket.MSG_WAITALL))
+        if not pieces[-1]:
+            raise ConnectionError("the other process has ended")
+        size -= len(pieces[-1])
+    return b"".join(pieces)
+
+
 class Channel:
     """Only the main thread reads. Any thread may send."""
 
@@ -74,11 +85,11 @@ class Channel:
             offset = 0
             while offset < len(data):
                 if len(data) - offset < _INCOMING.size:
-                    data, offset = bytes(self._complete(data[offset:], _INCOMING.size)), 0
+                    data, offset = receive(self._connection, _INCOMING.size, data[offset:]), 0
                 head = _INCOMING.unpack_from(data, offset)
                 start = offset + _INCOMING.size
                 offset = start + head[0]
-                body = data[start:offset] if offset <= len(data) else self._complete(data[start:], head[0])
+                body = data[start:offset] if offset <= len(data) else receive(self._connection, head[0], data[start:])
                 if head[6] == CANCEL or head[6] == INTERRUPT:
                     self._cancel(head[1], head[6] == INTERRUPT)
                 else:
@@ -90,16 +101,6 @@ class Channel:
 
     def has_unread(self, timeout_ms: int = 0) -> bool:
         return bool(self.jobs or self._readable.poll(timeout_ms))
-
-    def _complete(self, start: bytes, size: int) -> bytearray:
-        whole = bytearray(size)
-        whole[: len(start)] = start
-        rest = memoryview(whole)[len(start) :]
-        while rest:
-            if not (count := self._connection.recv_into(rest)):
-                raise ConnectionError
-            rest = rest[count:]
-        return whole
 
     def send(self, job: Job, status: int, data: Any = b"", detail: int = 0) -> None:
         head = _OUTGOING.pack(len(data), job.number, status, detail)

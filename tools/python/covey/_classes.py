@@ -7,7 +7,7 @@ from typing import Any
 SetState = Callable[[type, Any], Any]
 
 _known: "weakref.WeakValueDictionary[str, type]" = weakref.WeakValueDictionary()
-_received: "weakref.WeakSet[type]" = weakref.WeakSet()
+received: "weakref.WeakSet[type]" = weakref.WeakSet()
 _empty: "weakref.WeakSet[type]" = weakref.WeakSet()
 _filled: "weakref.WeakKeyDictionary[type, frozenset[str]]" = weakref.WeakKeyDictionary()  # the names in the last pickle
 # By identity, the classes that an interpreter has from the script, with the digest of their attributes.
@@ -33,7 +33,7 @@ def make(maker: Callable[..., type], arguments: tuple[Any, ...]) -> type:
     kind = _known.get(arguments[-2])
     if kind is None:
         kind = _known[arguments[-2]] = maker(*arguments)
-        _received.add(kind)
+        received.add(kind)
         _empty.add(kind)
     return kind
 
@@ -59,12 +59,8 @@ def set_attributes(kind: type, setter: SetState, state: Any) -> None:
         _filled[kind] = frozenset(state[0])
 
 
-def is_received(kind: type) -> bool:
-    return kind in _received
-
-
 def may_fill(kind: type, identity: str) -> bool:
-    return kind in _empty or (current is not None and identity not in current and kind in _received)
+    return kind in _empty or (current is not None and identity not in current and kind in received)
 
 
 def fill_if_needed(kind: type, parts: tuple[str, SetState, Any]) -> None:

@@ -36,16 +36,6 @@ def is_wrapper(value: Any) -> bool:
     return type(value).__module__ in WRAPPERS and "__wrapped__" in getattr(value, "__dict__", ())
 
 
-def cell_values(function: types.FunctionType) -> list[Any]:
-    values = []
-    for cell in function.__closure__ or ():
-        try:
-            values.append(cell.cell_contents)
-        except ValueError:  # it is empty
-            values.append(NotImplemented)
-    return values
-
-
 def hash_of(data: Any) -> int:
     return int.from_bytes(importlib.util.source_hash(data), "little")  # type: ignore[arg-type]
 
@@ -99,7 +89,7 @@ class Contents(pickle.Pickler):
         used = [function.__globals__.get(name, NotImplemented) for name in _names.sent_names(function.__code__)]
         places = [self._by_identity(each)[1] for each in used if type(each) not in ATOMS]  # an equal but new object is a change
         own = function.__code__, function.__defaults__, function.__kwdefaults__, function.__dict__
-        return *own, cell_values(function), used, places
+        return *own, function.__closure__, used, places
 
     def _state_of_code(self, value: Any) -> Any:
         kind = type(value)

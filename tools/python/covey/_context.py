@@ -1,7 +1,5 @@
 """What a task or actor knows about itself."""
 
-import sys
-import traceback
 from collections.abc import Mapping
 from typing import NamedTuple
 
@@ -50,21 +48,10 @@ def context() -> Context:
         'third time'
     """
     worker, job = _session.kept().native.name(), _channel.job_of_thread()
-    attempt, held, _ = _proxy.request("describe") if job is not None else (0, "", [])
+    attempt, held, _ = (job and _proxy.ask_job("describe")) or (0, "", [])
     actor = job.actor if job is not None else _channel.only_actor
     if actor is None:
         return Context(worker, attempt, parse_resources(held))
     ranks = (Rank.number, Rank.count) if Rank.gang else (None, None)
     held = actor.description.held or ("cores=1" if Rank.gang else "")
     return Context(worker, attempt, parse_resources(held), actor.description.name or actor.description.title, *ranks)
-
-
-def report_failure_of_rank(failure: BaseException) -> None:
-    """Gives the cause to the ranks that wait for this one. covey cannot see those that wait in PyTorch."""
-    text = traceback.format_exception_only(type(failure), failure)[0].strip()[:500]
-    _proxy.request("set_exception_text", text.encode(errors="backslashreplace").decode())
-    if Rank.count > 1 and getattr(sys.modules.get("torch.distributed"), "is_initialized", bool)():
-        _channel.warn(
-            f"a rank that uses torch.distributed has raised {type(failure).__name__}; if it has skipped a collective, "
-            "the other ranks wait there and would combine the data of different calls, so call the gang's reform()"
-        )

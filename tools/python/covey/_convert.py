@@ -67,18 +67,14 @@ def _array_for_cpp(array: Any, path: Path) -> _native.Array:
 
 def for_cpp(value: Any, path: Path) -> Any:
     """Returns the value as numbers, text, bytes, lists, tuples, dictionaries and _native.Array. Raises TypeError."""
-    if value is None or type(value) in (bool, float, str, bytes):
-        return value
     numpy, torch = sys.modules.get("numpy"), sys.modules.get("torch")
     if isinstance(value, (_objects.Ref, Future)):
         return for_cpp(_objects.get(value), path)
     if isinstance(value, enum.Enum):
         return for_cpp(value.value, path)
-    if isinstance(value, int):
-        if not -(2**63) <= value < 2**64:
-            raise path.error("the int has more than 64 bits")
-        return value
-    if isinstance(value, (float, str, bytes)):
+    if isinstance(value, int) and not -(2**63) <= value < 2**64:
+        raise path.error("the int has more than 64 bits")
+    if value is None or isinstance(value, (int, float, str, bytes)):
         return value
     if isinstance(value, (bytearray, memoryview)):
         return bytes(value)
@@ -95,18 +91,14 @@ def for_cpp(value: Any, path: Path) -> Any:
     elif isinstance(value, tuple) and hasattr(value, "_asdict"):
         value = value._asdict()
     if isinstance(value, collections.abc.Mapping):
-        return {_key_for_cpp(key, path): for_cpp(each, path.at(key)) for key, each in value.items()}
+        keys = [for_cpp(key, path) for key in value]
+        if unfit := [key for key, plain in zip(value, keys) if not isinstance(plain, collections.abc.Hashable)]:
+            raise path.error(f"a {type(unfit[0]).__name__} cannot be a key for C++; use a number, a str or a tuple")
+        return {plain: for_cpp(each, path.at(key)) for plain, (key, each) in zip(keys, value.items())}
     if isinstance(value, (collections.abc.Sequence, collections.abc.Set)):
         items = [each if type(each) in (float, str) else for_cpp(each, path.at(index)) for index, each in enumerate(value)]
         return tuple(items) if isinstance(value, tuple) else items
     raise path.error(f"C++ has no form of a {type(value).__name__}; use numbers, text, containers, arrays or a dataclass")
-
-
-def _key_for_cpp(key: Any, path: Path) -> Any:
-    plain = for_cpp(key, path)
-    if not isinstance(plain, collections.abc.Hashable):
-        raise path.error(f"a {type(key).__name__} cannot be a key for C++; use a number, a str or a tuple")
-    return plain
 
 
 def hints_of(owner: Any) -> dict[str, Any]:

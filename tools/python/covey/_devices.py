@@ -11,23 +11,7 @@ from typing import Any
 # The results after which a context is unusable until its process ends. Source: CUresult in CUDA's cuda.h. covey::gpu::ends_context has
 # the same. An exception's text does not tell: CUBLAS_STATUS_ALLOC_FAILED is a "CUDA error" and only a shortage (pytorch issue 128601),
 # and JAX's fatal errors start with "INTERNAL:" (openxla/xla issue 15945).
-_FATAL = {
-    214: "ECC_UNCORRECTABLE",
-    220: "NVLINK_UNCORRECTABLE",
-    226: "CONTAINED",
-    700: "ILLEGAL_ADDRESS",
-    702: "LAUNCH_TIMEOUT",
-    710: "ASSERT",
-    714: "HARDWARE_STACK_ERROR",
-    715: "ILLEGAL_INSTRUCTION",
-    716: "MISALIGNED_ADDRESS",
-    717: "INVALID_ADDRESS_SPACE",
-    718: "INVALID_PC",
-    719: "LAUNCH_FAILED",
-    721: "TENSOR_MEMORY_LEAK",
-    810: "MPS_CLIENT_TERMINATED",
-    911: "EXTERNAL_DEVICE",
-}
+_FATAL = {214, 220, 226, 700, 702, 710, 714, 715, 716, 717, 718, 719, 721, 810, 911}
 _STREAM_PER_THREAD = 2
 _CAPTURE_MODE_RELAXED = 2
 _SEARCH_INTERVAL_S = 0.05  # less than it takes to load the driver and create a context
@@ -94,8 +78,12 @@ def fatal_error(has_failed: bool) -> str:
 
             found = ctypes.CDLL("libcuda.so.1", os.RTLD_NOLOAD)
             _driver = found if hasattr(found, "cuDevicePrimaryCtxRelease_v2") else None  # CUDA 11
-    fatal = [] if _driver is None else [each for each in _results_of(_driver) if each in _FATAL]
-    return "CUDA_ERROR_" + _FATAL[fatal[0]] if fatal else ""
+    if _driver is None or not (fatal := [each for each in _results_of(_driver) if each in _FATAL]):
+        return ""
+    from ctypes import byref, c_char_p
+
+    _driver.cuGetErrorName(fatal[0], byref(name := c_char_p()))
+    return (name.value or b"CUDA_ERROR_UNKNOWN").decode()
 
 
 def watch(on_fatal_error: Callable[[str], None]) -> None:

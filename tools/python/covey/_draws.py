@@ -14,8 +14,8 @@ from collections.abc import Iterator
 from typing import Any
 
 from . import _channel
-from ._exceptions import Error
-from ._pickling import PROTOCOL, Pickler, Reduced, is_hidden_generator
+from ._exceptions import Error, Reduced
+from ._pickling import PROTOCOL, Pickler, is_hidden_generator
 from ._protocol import CREATE, DRAWN
 
 _MAX_TOKENS = 1024

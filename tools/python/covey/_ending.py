@@ -33,7 +33,7 @@ class Survey(NamedTuple):
         return ", ".join(named) + (", and others" if len(titles) > _MAX_TITLES else "")
 
 
-def wait_for_calls(survey: Callable[[bool], Survey | None], pause: Callable[[float], object]) -> None:
+def wait_for_calls(survey: Callable[[bool], Survey | None]) -> None:
     """`survey` takes whether to cancel what waits on an empty queue, and returns None if the workers have gone."""
     began = since = time.monotonic()
     before, has_told, seconds = None, False, 0.001
@@ -47,4 +47,4 @@ def wait_for_calls(survey: Callable[[bool], Survey | None], pause: Callable[[flo
             if not has_told and time.monotonic() - began > _NOTICE_S:
                 has_told = True
                 print(f"covey: waiting for unfinished calls: {now.describe()}; Ctrl-C stops them", file=sys.stderr, flush=True)
-            pause(seconds := min(2 * seconds, _MAX_PAUSE_S))
+            time.sleep(seconds := min(2 * seconds, _MAX_PAUSE_S))

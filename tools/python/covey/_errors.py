@@ -3,22 +3,9 @@
 import linecache
 import re
 import traceback
-from typing import Any
 
-from . import _native, _pickling
-from ._exceptions import (
-    ActorLostError,
-    CodeMismatchError,
-    DeadlockError,
-    Error,
-    GroupBrokenError,
-    NameTakenError,
-    ObjectLostError,
-    ResourceError,
-    ShutdownError,
-    TimedOutError,
-    WorkerLostError,
-)
+from . import _exceptions, _native, _pickling
+from ._exceptions import Error
 from ._protocol import Payload
 from ._running import pickle_exception, unpickle_exception
 
@@ -29,16 +16,16 @@ _CODES = """failed timed_out peer_lost link_lost unreachable unknown_peer unknow
     no_such_resources""".split()  # noqa: SIM905
 SHUT_DOWN = _CODES.index("shut_down")
 _CLASSES: dict[str, type[Error]] = {
-    "timed_out": TimedOutError,
-    **dict.fromkeys(("peer_lost", "link_lost", "unreachable", "unknown_peer"), WorkerLostError),
-    "actor_lost": ActorLostError,
-    "name_taken": NameTakenError,
-    "object_lost": ObjectLostError,
-    **dict.fromkeys(("no_such_resources", "no_gpu", "out_of_memory", "overloaded"), ResourceError),
-    **dict.fromkeys(("build_mismatch", "unknown_function"), CodeMismatchError),
-    "deadlock_suspected": DeadlockError,
-    "group_broken": GroupBrokenError,
-    "shut_down": ShutdownError,
+    "timed_out": _exceptions.TimedOutError,
+    **dict.fromkeys(("peer_lost", "link_lost", "unreachable", "unknown_peer"), _exceptions.WorkerLostError),
+    "actor_lost": _exceptions.ActorLostError,
+    "name_taken": _exceptions.NameTakenError,
+    "object_lost": _exceptions.ObjectLostError,
+    **dict.fromkeys(("no_such_resources", "no_gpu", "out_of_memory", "overloaded"), _exceptions.ResourceError),
+    **dict.fromkeys(("build_mismatch", "unknown_function"), _exceptions.CodeMismatchError),
+    "deadlock_suspected": _exceptions.DeadlockError,
+    "group_broken": _exceptions.GroupBrokenError,
+    "shut_down": _exceptions.ShutdownError,
 }
 # The runtime names the functions of the native module, whose C++ names say nothing to the reader.
 _NATIVE_NAMES = (r"(?<![^\s,])[^\s,]*pycovey[^\s,]*instance", "the actor"), (r"(?<![^\s,])[^\s,]*pycovey", "the task")
@@ -83,18 +70,8 @@ def load_exception(payload: Payload) -> BaseException:
     return unpickle_exception(lambda: _pickling.load((data, payload[1])), with_source_lines(text), "a task")
 
 
-def _raise(payload: Payload) -> None:
+def raise_pickled(payload: Payload) -> None:
     raise load_exception(payload)
-
-
-class Raises:
-    """Loading its pickle raises an exception."""
-
-    def __init__(self, exception: BaseException) -> None:
-        self._payload = dump_exception(exception)[0], None
-
-    def __reduce__(self) -> tuple[Any, ...]:
-        return _raise, (self._payload,)
 
 
 _native.set_error_factory(error_of)

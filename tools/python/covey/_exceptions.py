@@ -100,17 +100,18 @@ for _kind in (Error, *Error.__subclasses__(), RemoteTraceback):
 
 
 def _rebuild(kind: type[BaseException], args: tuple[Any, ...], attributes: dict[str, Any]) -> BaseException:
+    """Loads an exception without calling its constructor, which often takes other arguments than it stores."""
     exception = kind.__new__(kind)
     exception.args = args
     exception.__dict__.update(attributes)
     return exception
 
 
-class Parts:
-    """Pickles an exception without calling its constructor, which often takes other arguments than it stores."""
+class Reduced:
+    """Is pickled as a call."""
 
-    def __init__(self, exception: BaseException, is_complete: bool) -> None:
-        self._parts = (type(exception), exception.args, vars(exception)) if is_complete else (type(exception), (str(exception),), {})
+    def __init__(self, *reduced: Any) -> None:
+        self._reduced = reduced
 
     def __reduce__(self) -> tuple[Any, ...]:
-        return _rebuild, self._parts
+        return self._reduced

@@ -9,13 +9,12 @@ import weakref
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, TypeVar
 
-from . import _calls, _native, _options, _pickling, _reports, _session
-from ._code import Published
+from . import _calls, _native, _options, _pickling, _session
+from ._errors import dump_exception, raise_pickled
 from ._future import Future
 from ._session import Path
 
 T = TypeVar("T")
-_MAX_UNSENT = 1024
 
 
 def _run_chunk(function: Callable[..., T], chunk: list[tuple[Any, ...]]) -> list[T]:
@@ -25,14 +24,6 @@ def _run_chunk(function: Callable[..., T], chunk: list[tuple[Any, ...]]) -> list
 def _chunks(rows: Iterator[tuple[Any, ...]], size: int) -> Iterator[list[tuple[Any, ...]]]:
     while chunk := list(itertools.islice(rows, size)):
         yield chunk
-
-
-def _stopped_by_interrupt(results: Iterator[T], stop: Callable[[], None]) -> Iterator[T]:
-    try:
-        yield from results
-    except KeyboardInterrupt:
-        stop()
-        raise
 
 
 def _close(session: _session.Session, group: _native.Group, scope: int) -> None:
@@ -53,29 +44,6 @@ class _Elsewhere:
 
     def __getattr__(self, name: str) -> Any:
         raise AttributeError("an executor works only in the process that has created it; in a task, use covey.remote or a new executor")
-
-
-class _Unsent(concurrent.futures.Future[Any]):
-    """How executors report a call that cannot be pickled."""
-
-    def __init__(self, error: Exception) -> None:
-        super().__init__()
-        self.set_exception(error)
-        self._token = object()
-        if len(_reports.unsent) < _MAX_UNSENT:
-            _reports.unsent[self._token] = repr(error)
-
-    def result(self, timeout: float | None = None) -> Any:
-        self.cancel()
-        return super().result(timeout)
-
-    def exception(self, timeout: float | None = None) -> BaseException | None:
-        self.cancel()
-        return super().exception(timeout)
-
-    def cancel(self) -> bool:
-        _reports.unsent.pop(self._token, None)
-        return False
 
 
 class Executor(concurrent.futures.Executor):
@@ -140,7 +108,7 @@ class Executor(concurrent.futures.Executor):
         self._finalizer.atexit = False
         self._initializer = None if initializer is None else self._session.code.initializer(initializer, tuple(initargs))
 
-    def submit(self, function: Callable[..., T] | Published, /, *args: Any, **kwargs: Any) -> Future[T]:
+    def submit(self, function: Callable[..., T], /, *args: Any, **kwargs: Any) -> Future[T]:
         """Starts `function(*args, **kwargs)`. Futures and objects among the arguments stand for their values, as with `@covey.remote`.
 
         Examples:
@@ -158,11 +126,11 @@ class Executor(concurrent.futures.Executor):
         self._session.require_workers()
         try:
             call = _calls.start(self._session, self._options, self._group, function, args, kwargs, self._initializer, self._context or self._scope)
-            return Future(call, self._session)
         except RuntimeError:
             raise
-        except Exception as error:  # noqa: BLE001
-            return _Unsent(error)  # type: ignore[return-value]
+        except Exception as error:  # noqa: BLE001  # an executor reports through the future that a call cannot be pickled
+            call = _calls.start(self._session, self._options, self._group, raise_pickled, (dump_exception(error),), {})
+        return Future(call, self._session)
 
     def map(
         self, fn: Callable[..., T], *iterables: Iterable[Any], timeout: float | None = None, chunksize: int = 1, **options: Any
@@ -174,11 +142,17 @@ class Executor(concurrent.futures.Executor):
             raise RuntimeError("cannot schedule new futures after shutdown")
         function: Any = fn if chunksize == 1 else functools.partial(_run_chunk, fn)
         function = self._session.code.for_map(function)
-        stop = functools.partial(self._group.cancel, self._session.native, 0, True)
         if chunksize == 1:
-            return _stopped_by_interrupt(super().map(function, *iterables, timeout=timeout, **options), stop)
+            return self._until_interrupt(super().map(function, *iterables, timeout=timeout, **options))
         chunks = super().map(function, _chunks(zip(*iterables), chunksize), timeout=timeout, **options)
-        return (result for chunk in _stopped_by_interrupt(chunks, stop) for result in chunk)
+        return (result for chunk in self._until_interrupt(chunks) for result in chunk)
+
+    def _until_interrupt(self, results: Iterator[T]) -> Iterator[T]:
+        try:
+            yield from results
+        except KeyboardInterrupt:
+            self._group.cancel(self._session.native, 0, True)
+            raise
 
     def __call__(self, graph: Any, keys: Any, **options: Any) -> Any:
         """Computes keys of a Dask graph, for `compute(scheduler=executor)`. Stores are written as with `covey.dask.get`."""
@@ -192,9 +166,8 @@ class Executor(concurrent.futures.Executor):
 
     def kill_workers(self) -> None:
         """Shuts it down without waiting, and stops its calls as `covey.cancel` does. Other work on the same workers goes on."""
-        self._is_shut_down = True
         self._group.cancel(self._session.native, 0, True)
-        self._finalizer()
+        self.shutdown(wait=False)
 
     def shutdown(self, wait: bool = True, *, cancel_futures: bool = False) -> None:
         """Refuses further calls. `wait` waits for the unfinished ones, and `cancel_futures` cancels those that have not started."""
@@ -217,8 +190,8 @@ class Executor(concurrent.futures.Executor):
     def __exit__(self, kind: type[BaseException] | None, *rest: object) -> None:
         if kind is None or not issubclass(kind, KeyboardInterrupt) or _native.is_forked():
             self.shutdown()
-            return
-        self._abandon()
+        else:
+            self._abandon()
 
     def _abandon(self) -> None:
         self._is_shut_down = True

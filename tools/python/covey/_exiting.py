@@ -12,15 +12,13 @@ import types
 import weakref
 from typing import Any, NoReturn
 
-from . import _channel, _kept, _modules, _new_files, _running
+from . import _channel, _kept, _new_files, _running
+from ._merging import attributes_of
 
 _actors: "weakref.WeakValueDictionary[int, Any]" = weakref.WeakValueDictionary()  # by id
-_has_had_actor = False
 
 
 def note_actor(instance: Any) -> None:
-    global _has_had_actor
-    _has_had_actor = True
     with contextlib.suppress(TypeError):  # it takes no weak reference
         _actors[id(instance)] = instance
 
@@ -30,27 +28,9 @@ def cancel_coroutines(loop: Any) -> None:
         loop.run_until_complete(_running.cancel_other_tasks("an actor or worker", _channel.warn))
 
 
-def _report_programs(objects: list[Any]) -> None:
-    """The forker kills them next."""
-    popen: Any = getattr(sys.modules.get("subprocess"), "Popen", ())
-    for each in objects:
-        if issubclass(type(each), popen) and getattr(each, "pid", None) and not hasattr(type(each), "ends_with_parent") and each.poll() is None:
-            program = each.args[0] if isinstance(each.args, (list, tuple)) else str(each.args).partition(" ")[0]
-            _channel.warn(f"an actor or worker ends, and kills the program {program} that it has started; wait for it first")
-
-
-def _variables_of(instance: Any) -> dict[str, Any]:
-    """Unlike `vars`, it does not load a lazy module."""
-    with contextlib.suppress(AttributeError):
-        variables: dict[str, Any] = object.__getattribute__(instance, "__dict__")
-        if type(variables) is dict:
-            return variables
-    return {}
-
-
 def _reachable_from(roots: list[Any]) -> set[int]:
     """Returns the ids of the roots and of what they refer to, but not through classes or globals."""
-    namespaces = set(map(id, [*_kept.namespaces.values(), *map(_variables_of, list(sys.modules.values()))]))
+    namespaces = set(map(id, [*_kept.namespaces.values(), *map(attributes_of, list(sys.modules.values()))]))
     found: set[int] = set()
     while roots:
         each = roots.pop()
@@ -68,17 +48,7 @@ def _finalize_actors() -> None:
     for each in ending:
         ctypes.pythonapi.PyObject_CallFinalizer(ctypes.py_object(each))  # after which Python does not run it again
     for each in ending:
-        _variables_of(each).clear()
-
-
-def _report_destructors(objects: list[Any]) -> None:
-    """These do not run, because such an object may be a copy of the script's, whose destructor would delete or overwrite its files."""
-    modules = {"__main__", *(name for name, mark in _modules.listing()[1].items() if not mark.startswith("version"))}
-    kinds = {id(type(each)): type(each) for each in objects}
-    own = {key for key, kind in kinds.items() if any("__del__" in vars(base) and base.__module__ in modules for base in kind.__mro__)}
-    for name in sorted({type(each).__qualname__ for each in objects if id(type(each)) in own and not gc.is_finalized(each)}):
-        cause = "a module, class or daemon thread still refers to the object"
-        _channel.warn(f"an actor ends without running {name}.__del__, because {cause}; clean up with atexit")
+        (attributes_of(each) or {}).clear()
 
 
 def _silence_daemon_threads() -> None:
@@ -103,17 +73,13 @@ def _drop_globals() -> None:
 
 
 def exit_process() -> NoReturn:
-    """Python's own exit would copy every page that the forker has shared, to free what is in it."""
+    """Python's own exit would copy the forker's pages, and run the destructors of copies of the script's objects, which own its files."""
     threading._shutdown()  # type: ignore[attr-defined]
     atexit._run_exitfuncs()
     _drop_globals()
-    objects = gc.get_objects()
-    for each in [each for each in objects if issubclass(type(each), io.IOBase.__base__)]:
+    for each in [each for each in gc.get_objects() if issubclass(type(each), io.IOBase.__base__)]:
         with contextlib.suppress(Exception):
             (each.close if type(each).__module__ in ("gzip", "bz2", "lzma") else each.flush)()
-    _report_programs(objects)
-    if _has_had_actor:
-        _report_destructors(objects)
     with contextlib.suppress(Exception):
         _running.flush_output()
     with contextlib.suppress(OSError):  # the worker has gone

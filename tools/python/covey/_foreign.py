@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 from . import _convert, _modules, _native
 from ._code import Wrapper
 from ._errors import format_traceback
-from ._protocol import CPP_CALL_FUNCTION, CPP_CALL_METHOD, CPP_CREATE, CPP_DROP, CPP_RAISED, CPP_REFUSED, CPP_RETURNED, Payload
+from ._protocol import CPP_CALL_METHOD, CPP_CREATE, CPP_DROP, CPP_RAISED, CPP_REFUSED, CPP_RETURNED, Payload
 
 _instances: dict[int, Any] = {}
 
@@ -64,11 +64,6 @@ def resolve(name: str) -> Any:
     return found.__wrapped__ if isinstance(found, Wrapper) else found
 
 
-def _version(function: Any) -> str:
-    module = str(getattr(function, "__module__", ""))
-    return f"Python {sys.version_info[0]}.{sys.version_info[1]} {_modules.fingerprint_of(module)}".rstrip()
-
-
 def _reply(status: int, value: Any = None, kind: str = "", text: str = "", traceback: str = "", version: str = "") -> Payload:
     return _native.encode_message(
         value, status, [each.encode(errors="backslashreplace").decode() for each in (kind, text, traceback, version)]
@@ -82,7 +77,8 @@ def _raised(error: BaseException) -> Payload:
 def _returned(result: Any, action: int, instance: int, name: str, function: Any) -> Payload:
     if action == CPP_CREATE:
         _instances[instance], result = result, None
-    version = _version(function) if action in (CPP_CALL_FUNCTION, CPP_CREATE) else ""
+    fingerprint = _modules.fingerprint_of(str(getattr(function, "__module__", "")))
+    version = f"Python {sys.version_info[0]}.{sys.version_info[1]} {fingerprint}".rstrip() if action != CPP_CALL_METHOD else ""
     return _reply(CPP_RETURNED, _convert.for_cpp(result, _convert.Path(f"the result of {name}")), version=version)
 
 

@@ -56,11 +56,6 @@ def _children() -> set[int]:
     return found
 
 
-def _describe(status: int) -> str:
-    code = os.waitstatus_to_exitcode(status)
-    return f"exit code {code}" if code >= 0 else f"signal {-code} ({signal.strsignal(-code)})"
-
-
 def _ignore(*arguments: object) -> None:
     """Unlike SIG_IGN, a handler is not inherited by the programs that a task starts."""
 
@@ -156,10 +151,12 @@ class _Forker:
                     del self._pids[number]
                     self._task_indices.pop(number, None)
                     self._deadlines.pop(number, None)
-                    is_cut_off = number in self._overdue and ended[1] != 0
+                    code = os.waitstatus_to_exitcode(ended[1])
+                    text = f"exit code {code}" if code >= 0 else f"signal {-code} ({signal.strsignal(-code)})"
+                    cause = _KILLED if code == -signal.SIGKILL else _OTHER
+                    if number in self._overdue and code != 0:
+                        text, cause = f"it was killed after {self._grace_s} s", _CUT_OFF
                     self._overdue.discard(number)
-                    text = f"it was killed after {self._grace_s} s" if is_cut_off else _describe(ended[1])
-                    cause = _CUT_OFF if is_cut_off else _KILLED if os.waitstatus_to_exitcode(ended[1]) == -signal.SIGKILL else _OTHER
                     self._unsent.append(NUMBER.pack(number) + cause + text.encode())
         self._end_orphans()
 

@@ -4,10 +4,10 @@ import concurrent.futures
 import contextlib
 import sys
 import threading
-from collections.abc import Callable, Generator
+from collections.abc import Callable, Generator, Sequence
 from typing import TYPE_CHECKING, Any, ClassVar, TypeVar
 
-from . import _native, _pickling, _stalls
+from . import _channel, _native, _pickling, _proxy
 from ._errors import SHUT_DOWN, error_of, load_exception
 from ._exceptions import ShutdownError
 from ._protocol import CANCELLED, ENDED, FAILED, RAISED, RAISED_RETRYABLE, RETURNED
@@ -21,8 +21,12 @@ END = object()  # the value after a generator's last item
 _BASE_STATE = frozenset(vars(concurrent.futures.Future()))
 _SKIP_S = 0.005
 _PRINT_S = 0.1
-SKIP_COUNT = 256
+_SKIP_COUNT = 256
 _attach_lock = threading.Lock()
+
+
+def _is_stored(ended: Any) -> bool:
+    return ended is not None and ended[3][1] is not None and ended[0] == RETURNED and ended[3][0] == b""
 
 
 class _OnLoop:
@@ -79,10 +83,7 @@ class Future(concurrent.futures.Future[T]):
         return self._wait(timeout)[1]
 
     def done(self) -> bool:
-        is_done = self._call.poll()
-        if is_done and self._is_attached:
-            self._settle()
-        return is_done
+        return self._settled_if(self._call.poll())
 
     def running(self) -> bool:
         return self._call.is_running()
@@ -92,10 +93,15 @@ class Future(concurrent.futures.Future[T]):
 
     def cancel(self) -> bool:
         self._call.dismiss_failure()
-        is_cancelled = self._call.cancel()
-        if is_cancelled and self._is_attached:
+        return self._settled_if(self._call.cancel())
+
+    def _interrupt(self) -> bool:
+        return self._settled_if(self._call.interrupt())
+
+    def _settled_if(self, is_done: bool) -> bool:
+        if is_done and self._is_attached:
             self._settle()
-        return is_cancelled
+        return is_done
 
     def add_done_callback(self, fn: Callable[[Any], object]) -> None:
         # `asyncio.wait` takes any future, and expects its callback on the event loop.
@@ -113,10 +119,17 @@ class Future(concurrent.futures.Future[T]):
     def __await__(self) -> Generator[Any, None, T]:
         import asyncio
 
-        with _stalls.waiting(self._call, blocks_thread=False):
+        job = _channel.current.get()
+        blocks_actor = job and job.actor and not job.actor.description.is_concurrent and asyncio.current_task() is job.task
+        if blocks_actor:
+            _proxy.ask_job("set_awaited", self._call)  # which lets the runtime find a deadlock
+        try:
             yield from self._until_done()
-            if (reading := self._start_reading()) is not None:
-                yield from Future(reading, self._session)._until_done()
+        finally:
+            if blocks_actor:
+                _proxy.ask_job("set_awaited", None)
+        if (reading := self._start_reading()) is not None:
+            yield from Future(reading, self._session)._until_done()
         if self.cancelled():
             raise asyncio.CancelledError
         return self.result()
@@ -158,15 +171,9 @@ class Future(concurrent.futures.Future[T]):
             self._attach()
             return self.__dict__[name]
 
-    def _interrupt(self) -> bool:
-        is_cancelled = self._call.interrupt()
-        if is_cancelled and self._is_attached:
-            self._settle()
-        return is_cancelled
-
     def _wait(self, timeout: float | None) -> Outcome:
         try:
-            if self._outcome is None and not _stalls.wait(self._call, timeout):
+            if self._outcome is None and not self._call.wait(timeout, True):
                 raise concurrent.futures.TimeoutError
         except KeyboardInterrupt:
             self._interrupt()
@@ -183,8 +190,7 @@ class Future(concurrent.futures.Future[T]):
     def _start_reading(self) -> _native.Call | None:
         """Returns the call that fetches the result, if that is large and unread. This call is done."""
         if self._reading is None and self._outcome is None:
-            ended = self._call.result()
-            source = self._call.input() if ended is not None and ended[0] == RETURNED and _pickling.is_stored(ended[3]) else None
+            source = self._call.input() if _is_stored(self._call.result()) else None
             with contextlib.suppress(ShutdownError):
                 self._reading = None if source is None else source.read()
         return self._reading
@@ -196,7 +202,7 @@ class Future(concurrent.futures.Future[T]):
             self._session.print_output()  # of a recomputation, because this may be the thread that prints
         self._reading = None
         ended = self._call.result()
-        if ended is None or not _pickling.is_stored(ended[3]):
+        if not _is_stored(ended):
             return ended  # another thread has read it, or the session has copied it before its end
         if reading is None:
             return FAILED, False, SHUT_DOWN, (b"covey has shut down, and the workers had this result", None)
@@ -206,8 +212,7 @@ class Future(concurrent.futures.Future[T]):
     def _load(self, ended: Any = None) -> Outcome:
         """The call is done. Of several threads, the first to finish decides."""
         ended = ended or self._call.result()
-        is_stored = ended is not None and ended[3][1] is not None and ended[0] == RETURNED and _pickling.is_stored(ended[3])
-        if is_stored:
+        if is_stored := _is_stored(ended):
             ended = self._read()
         if ended is None:
             assert self._outcome is not None
@@ -250,8 +255,7 @@ class Future(concurrent.futures.Future[T]):
             if (ended is not None and ended[1]) or self._session.reporter.arrivals is not None:
                 self._session.print_output()
             # `result` and `exception` do not ask the base class, so a large result can stay where it is.
-            is_stored = ended is not None and ended[0] == RETURNED and _pickling.is_stored(ended[3])
-            outcome = (None, None) if is_stored else self._load(ended)
+            outcome = (None, None) if _is_stored(ended) else self._load(ended)
         base, token = concurrent.futures.Future, object()
         if self.__dict__.setdefault("_settled_by", token) is not token:
             with self._condition:
@@ -278,15 +282,18 @@ def _follow(index: int) -> concurrent.futures.Future[Any]:
         return failed
 
 
-def skip_ahead(current: Future[Any], later: Any) -> None:
-    """Waits a moment for a later future of a batch, so that this thread does not wake up for each one."""
-    if not current._call.is_done() and type(later) is Future and later is not current:
-        later._call.wait(_SKIP_S, True)
+def skip_ahead(futures: Sequence[Any], index: int) -> Any:
+    """Returns one of a batch. If that is unfinished, it waits a moment for a later one, so that this thread does not wake up for each."""
+    if not (current := futures[index])._call.is_done():
+        later = futures[min(index + _SKIP_COUNT, len(futures) - 1)]
+        if type(later) is Future and later is not current:
+            later._call.wait(_SKIP_S, True)
+    return current
 
 
-def finish(call: _native.Call, session: Session) -> Any:
-    """Waits for a short operation of the runtime, during which a task keeps its worker. Returns its payload, or None for nothing."""
-    call.wait(None, False)
+def finish(call: _native.Call, session: Session, frees_worker: bool = False) -> Any:
+    """Waits for an operation of the runtime. Returns its payload, or None for nothing."""
+    call.wait(None, frees_worker)
     ended = call.result()
     assert ended is not None
     if ended[0] == RETURNED:

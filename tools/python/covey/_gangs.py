@@ -7,9 +7,9 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Generic, Literal, TypeVar, get_args
 
 from . import _native, _session
-from ._actors import ActorClass, ActorHandle, ActorMethod, actor_class_of, check_assignment, dump_constructor
+from ._actors import ActorClass, ActorHandle, ActorMethod, Handle, Method, actor_class_of, dump_constructor
 from ._errors import error_of
-from ._exceptions import GroupBrokenError
+from ._exceptions import ActorLostError, GroupBrokenError, WorkerLostError
 from ._future import Future, finish
 from ._options import FOR_SLOTS, Options, Slot
 from ._protocol import FAILED
@@ -18,7 +18,6 @@ from ._waiting import all_results, wait
 T = TypeVar("T")
 Layout = Literal["pack", "spread", "strict_pack", "strict_spread"]
 _CAUSE_TIMEOUT_S = 30
-_LOSSES = frozenset({"actor_lost", "peer_lost", "link_lost", "unreachable", "unknown_peer"})
 
 
 def _check(size: int, layout: Layout) -> None:
@@ -56,8 +55,7 @@ class Reservation(tuple[Slot, ...]):
         session = _session.kept()
         holding, ready = session.native.reserve((options if options.held else options.updated({"cores": 1})).native, size, layout)
         try:
-            ready.wait(None, True)
-            slots: Any = [Slot(*map(int, line.split())) for line in bytes(finish(ready, session)[0]).splitlines()]
+            slots: Any = [Slot(*map(int, line.split())) for line in bytes(finish(ready, session, frees_worker=True)[0]).splitlines()]
             made = super().__new__(cls, slots)
         except BaseException:
             holding.interrupt()
@@ -85,7 +83,7 @@ class Reservation(tuple[Slot, ...]):
 
 def _has_lost_its_actor(future: Future[Any]) -> bool:
     ended = future._call.result()
-    return ended is not None and ended[0] == FAILED and getattr(error_of(ended[2], ""), "code", "") in _LOSSES
+    return ended is not None and ended[0] == FAILED and isinstance(error_of(ended[2], ""), (ActorLostError, WorkerLostError))
 
 
 class GangFutures(list[Future[Any]]):
@@ -104,16 +102,12 @@ class GangFutures(list[Future[Any]]):
         raise failure
 
 
-class GangMethod:
+class GangMethod(Method):
     """A method of a gang's class. A call goes to all ranks."""
-
-    def __init__(self, gang: "Gang[Any]", name: str, options: Mapping[str, float | None]) -> None:
-        self._gang, self._name, self._options = gang, name, options
 
     def remote(self, /, *args: Any, **kwargs: Any) -> GangFutures:
         """Starts a call on each rank with the same arguments, as for a remote function."""
-        ranks = self._gang._ranks
-        options = getattr(ranks[0], self._name)._options.for_group(self._options)
+        ranks, options = self._owner._ranks, self._options.for_group({})
         futures = GangFutures(ActorMethod(each, self._name, options).remote(*args, **kwargs) for each in ranks)
         alive = weakref.ref(ranks)
 
@@ -125,12 +119,9 @@ class GangMethod:
             each.add_done_callback(end_all_after_loss)
         return futures
 
-    def options(self, *, timeout: float | None = None, time_limit: float | None = None) -> "GangMethod":
+    def options(self, *, timeout: float | None = None, time_limit: float | None = None) -> "GangMethod":  # type: ignore[override]
         """Returns the same method with `timeout` or `time_limit`; see `covey.remote`."""
-        return GangMethod(self._gang, self._name, {"timeout": timeout, "time_limit": time_limit})
-
-    def __call__(self, *args: Any, **kwargs: Any) -> None:
-        raise TypeError(f"call a method of a gang with {self._name}.remote(...)")
+        return super().options(timeout=timeout, time_limit=time_limit)
 
 
 class _Ranks(list[ActorHandle[Any]]):
@@ -145,7 +136,7 @@ class _Ranks(list[ActorHandle[Any]]):
             call.wait(None, True)
 
 
-class Gang(Generic[T]):
+class Gang(Handle[GangMethod], Generic[T]):
     """Actors that start together or not at all. This waits until all are constructed, and raises what a constructor raises.
 
     Each has its rank in `covey.context()`, and the variables for `torch.distributed.init_process_group()`, from its constructor on. It can
@@ -206,53 +197,34 @@ class Gang(Generic[T]):
         self._size = size
         self._args, self._kwargs = self._args if args is None else tuple(args), self._kwargs if kwargs is None else dict(kwargs)
         session, name = _session.kept(), os.urandom(16).hex()
-        description, data, links = dump_constructor(session, self._kind, self._args, self._kwargs, name, self._visible_gpus)
+        self._description, data, links = dump_constructor(session, self._kind, self._args, self._kwargs, name, self._visible_gpus)
         call = session.native.spawn_gang(self._kind._options.native, size, self._layout, name, data, links)
         try:
-            call.wait(None, True)
+            handles = enumerate(finish(call, session, frees_worker=True)[1])
         except KeyboardInterrupt:
             call.interrupt()
             raise
-        handles = enumerate(finish(call, session)[1])
-        self._ranks = _Ranks(ActorHandle(each, description._replace(identity=f"{name}-{rank}"), session) for rank, each in handles)
+        self._ranks = _Ranks(ActorHandle(each, self._description._replace(identity=f"{name}-{rank}"), session) for rank, each in handles)
 
-    def __setattr__(self, name: str, value: Any) -> None:
-        if not name.startswith("_"):
-            check_assignment(self[0]._description, name)
-        super().__setattr__(name, value)
-
-    def __getattr__(self, name: str) -> GangMethod:
-        if (name.startswith("_") and name != "__call__") or name not in self._ranks[0]._description.methods:
-            raise AttributeError(f"the gang's class has no method {name!r}")
-        if self._ranks[0]._description.methods[name]:
+    def _method(self, name: str) -> GangMethod:
+        if self._description.methods[name]:
             raise TypeError(f"{name} is a generator; call it on each rank, as in gang[0].{name}.remote()")
-        return GangMethod(self, name, {})
+        return GangMethod(self, name, self[0]._method(name)._options)
 
     def __len__(self) -> int:
         return len(self._ranks)
 
-    def __getitem__(self, rank: int) -> ActorHandle[T]:
-        return self._ranks[rank]
-
     def __iter__(self) -> Iterator[ActorHandle[T]]:
         return iter(self._ranks)
 
+    def __getitem__(self, rank: int) -> ActorHandle[T]:
+        return self._ranks[rank]
+
     def _stop(self) -> None:
+        if self._ranks.is_killed:
+            return self._kill()
         for each, call in [(each, each._session.native.stop(each._native)) for each in self._ranks]:
-            call.wait(None, True)
-            finish(call, each._session)
+            finish(call, each._session, frees_worker=True)
 
     def _kill(self) -> None:
         self._ranks.kill(waits=True)
-
-    def __enter__(self) -> "Gang[T]":
-        return self
-
-    def __exit__(self, kind: type[BaseException] | None, *rest: object) -> None:
-        if kind is None and not self._ranks.is_killed:
-            self._stop()
-        else:
-            self._kill()
-
-    def __repr__(self) -> str:
-        return f"<covey gang of {len(self)} {self._kind.__name__}>"

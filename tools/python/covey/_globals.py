@@ -11,15 +11,21 @@ import io
 import pickle
 import sys
 import types
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Any
 
-from . import _bundle, _caches, _classes, _draws, _kept, _module_variables, _names, _parts, _pickling, _reducers, _registries
+from . import _bundle, _caches, _classes, _draws, _kept, _module_variables, _names, _native, _parts, _pickling, _reducers, _registries
 from ._bundle import VALUE, Bundle
 from ._contents import can_change, hash_of, is_wrapper
+from ._exceptions import Reduced
 from ._kept import Key, namespace
-from ._pickling import PROTOCOL, Links, Reduced
+from ._pickling import PROTOCOL, Links
 from ._protocol import ATOMS
+
+Publish = Callable[[bytes, int], _native.Code]  # takes a pickle and its hash
+_MAX_LISTED = 64
+
+listed: dict[int | None, dict[int, Any]] = {}  # `_Group.objects` of recent large globals, by digest
 
 
 def _module_of(variables: dict[str, Any]) -> str | None:
@@ -31,19 +37,10 @@ def _module_of(variables: dict[str, Any]) -> str | None:
     return name if is_known and name else None
 
 
-def _is_function(value: Any) -> bool:
-    return type(value) is types.FunctionType or _caches.is_cache(value) or is_wrapper(value)
-
-
 def _own_key(value: Any) -> Key | None:
     """pickle, and so multiprocessing, looks for a function or class of the script under its name."""
     name = getattr(value, "__qualname__", "")
     return ("__main__", name) if getattr(value, "__module__", "") == "__main__" and namespace("__main__").get(name) is value else None
-
-
-def _has_identity(value: Any) -> bool:
-    kind: Any = type(value)
-    return kind.__eq__ is object.__eq__ and not str(kind.__module__).startswith(("builtins", "covey.", "functools"))
 
 
 class _Attributes:
@@ -59,21 +56,21 @@ class _Attributes:
 class _GroupPickler(_pickling.Pickler):
     """Leaves out the globals of functions and the attributes of classes, and notes them in `uses`."""
 
-    def __init__(self, has_arguments: bool = False, refers_by_name: bool = False) -> None:
+    def __init__(self, has_arguments: bool = False) -> None:
         self.file = io.BytesIO()
         super().__init__(self.file, protocol=PROTOCOL)
-        self._has_arguments, self._refers_by_name = has_arguments, refers_by_name
+        self._has_arguments = has_arguments
         self.uses: dict[Key, Any] = {}
-        self.looks_up_names = False
         self.lists_subclasses = False
         self.joined: set[int] = set()  # the ids of the globals that share this pickle
 
     def reducer_override(self, value: Any) -> Any:
         if _draws.is_random_generator(value):
             return _draws.reduce(value, is_global=not self._has_arguments)
-        if _is_function(value) and (key := _own_key(value)) is not None:
+        is_function = type(value) is types.FunctionType or _caches.is_cache(value) or is_wrapper(value)
+        if is_function and (key := _own_key(value)) is not None:
             self.uses.setdefault(key, value)
-            if self._refers_by_name:
+            if self._has_arguments:
                 return _bundle.named_function, (key[1],)
         if id(value) in self.joined and id(_reducers.base_of_view(value)) in self.joined:
             return _reducers.reduce_view(value)
@@ -85,7 +82,6 @@ class _GroupPickler(_pickling.Pickler):
         if module is None:
             return reduced
         self.lists_subclasses |= _names.lists_subclasses(code)
-        self.looks_up_names |= _names.names_in_queries(code) is not None
         state[1]["__globals__"] = {}
         for name in filter(function.__globals__.__contains__, _names.sent_names(code)):
             self.uses.setdefault((module, name), function.__globals__[name])
@@ -110,7 +106,7 @@ class _Group:
         self.keys, self.values = list(values), list(values.values())
         self.pickler = pickler
         self.has_handles = False
-        self.published: _parts.Published | None = None
+        self.published: _native.Code | None = None
         if pickler is None and len(values) == 1 and type(self.values[0]) in ATOMS:
             self.data = pickle.dumps(self.values, PROTOCOL)
             return
@@ -141,12 +137,12 @@ class _Group:
     @functools.cached_property
     def objects(self) -> dict[int, Any]:
         """By id, those that can change. Listing those of a large value takes many times as long as its pickle, so that is done once."""
-        if self.published is not None and self.published.objects[0] == self.digest:
-            return self.published.objects[1]
+        if self.published is not None and (known := listed.get(self.digest)) is not None:
+            return known
         memo = {} if self.pickler is None else self.pickler.memo.copy()
         found = {address: each for address, (_, each) in memo.items() if type(each) not in ATOMS and can_change(each)}
-        if self.published is not None:
-            self.published.objects = self.digest, found
+        if self.published is not None and len(listed) < _MAX_LISTED:
+            listed[self.digest] = found
         return found
 
     @functools.cached_property
@@ -187,7 +183,7 @@ def _in_order(groups: list[_Group]) -> Iterator[_Group]:
 
 
 def _sharing_sets(parts: list[_Group], shares_all: bool) -> list[list[_Group]]:
-    """The first part is the value. Unless it `shares_all`, it shares only what equals nothing but itself, and has copies of the rest."""
+    """The first part is the value. Unless it `shares_all`, it has copies of what the globals have, as in any pool."""
     leaders = {part: part for part in parts}
 
     def leader_of(part: _Group) -> _Group:
@@ -205,9 +201,8 @@ def _sharing_sets(parts: list[_Group], shares_all: bool) -> list[list[_Group]]:
     for part in ordered:
         if (base := _reducers.base_of_view(part.values[0])) is not None and id(base) in by_value:
             leaders[leader_of(part)] = leader_of(by_value[id(base)])
-    for part in ordered:
-        shared = [part.objects[address] for address in part.objects.keys() & parts[0].objects.keys()] if part.objects else []
-        if any(shares_all or _has_identity(each) or _is_function(each) for each in shared):
+    for part in ordered if shares_all else ():
+        if not part.objects.keys().isdisjoint(parts[0].objects):
             leaders[leader_of(parts[0])] = leader_of(part)
     members: dict[_Group, list[_Group]] = {}
     for part in _in_order(sorted(parts, key=lambda each: each.keys)):
@@ -237,32 +232,27 @@ def _with_all_used(key: Key, parts: dict[Key, _Group]) -> frozenset[Key]:
 class Dumped:
     """The pickle of a Bundle, or of a list with only the value if that uses no globals and classes."""
 
-    def __init__(self, value: Any, links: Links, published: _parts.Parts | None = None, initargs: tuple[Any, ...] | None = None) -> None:
-        """Large globals go to `published`. Those of `initargs` that are mutable globals of the script are sent as such."""
+    def __init__(self, value: Any, links: Links, publish: Publish | None = None, initargs: tuple[Any, ...] | None = None) -> None:
+        """Large globals go to `publish`. Those of `initargs` that are mutable globals of the script are sent as such."""
         self.codes: list[Any] = []  # of those large globals
-        self._links, self._published, self._has_arguments = links, published, initargs is None
+        self._links, self._publish, self._has_arguments = links, publish, initargs is None
         self._found: dict[Key, Any] = {VALUE: value}
         for wanted in filter(can_change, initargs or ()):
             self._found.update({("__main__", name): each for name, each in namespace("__main__").copy().items() if each is wanted})
-        self._parts = [_Group({VALUE: value}, links, _GroupPickler(self._has_arguments, refers_by_name=True))]
+        self._parts = [_Group({VALUE: value}, links, _GroupPickler(self._has_arguments))]
         subclasses = self._add_used()
         self.data = self._parts[0].data
-        if len(self._found) > 1 or self._parts[0].pickler.looks_up_names:  # type: ignore[union-attr]
+        if len(self._found) > 1:
             self.data = pickle.dumps(self._bundle(subclasses), PROTOCOL)
-
-    def instances(self) -> dict[int, Any]:
-        """Returns, by id, the objects of Python classes in it that equal only themselves, and so no copy."""
-        return {address: each for part in self._parts for address, each in part.objects.items() if _has_identity(each)}
 
     def _add(self, uses: dict[Key, Any]) -> None:
         for key, each in uses.items():
             self._found.setdefault(key, each)
 
     def _group(self, keys: list[Key]) -> _Group:
-        pickler = _GroupPickler(self._has_arguments) if VALUE in keys else None
-        group = _Group({key: self._found[key] for key in keys}, self._links, pickler)
-        if self._published is not None and len(group.data) >= _parts.MIN_BYTES and not group.has_handles and VALUE not in keys:
-            group.published = self._published.publish(group.data, group.hash)
+        group = _Group({key: self._found[key] for key in keys}, self._links)
+        if self._publish is not None and len(group.data) >= _parts.MIN_BYTES and not group.has_handles and VALUE not in keys:
+            group.published = self._publish(group.data, group.hash)
         return group
 
     def _add_used(self) -> list[type]:
@@ -278,32 +268,24 @@ class Dumped:
 
     def _joined(self) -> list[_Group]:
         sets = _sharing_sets(self._parts, shares_all=not self._has_arguments)
-        if any(len(same) > 1 and self._parts[0] in same for same in sets):  # the value then has its functions itself
-            self._parts[0] = self._group([VALUE])
-            sets = _sharing_sets(self._parts, shares_all=not self._has_arguments)
         return list(_in_order([same[0] if len(same) == 1 else self._group([each.keys[0] for each in same]) for same in sets]))
 
     def _bundle(self, subclasses: list[type]) -> Bundle:
         groups, parts = self._joined(), {each.keys[0]: each for each in self._parts[1:]}
-        self.codes = [each.published.code for each in groups if each.published is not None]
+        self.codes = [each.published for each in groups if each.published is not None]
         identities = {each.parts[0]: key[1] for key, each in self._found.items() if type(each) is _Attributes}
         kinds = [each for each in identities if not issubclass(each, enum.Enum)]
         has_hooks = any(type(each) in kinds or "__init_subclass__" in vars(each) for each in kinds)
         small = [key for key, each in parts.items() if key[0] and each.pickler is not None and len(each.data) < _parts.MIN_BYTES]
         return Bundle(
-            [(each.keys, each.data if each.published is None else each.published.code.key) for each in groups],
+            [(each.keys, each.data if each.published is None else each.published.key) for each in groups],
             _Group({VALUE: kinds}, self._links).data if has_hooks else None,
             frozenset(identities.values()),
-            any(each.pickler is not None and each.pickler.looks_up_names for each in self._parts),
             {key: each.digest for key, each in parts.items()},
             [identities[each] for each in subclasses if each in identities],
             {key: _with_all_used(key, parts) for key, each in parts.items() if _caches.is_cache(each.values[0])},
             {key: source for key in small if (source := _module_variables.source_of(self._found[key])) is not None},
         )
-
-
-def _restore(data: bytes) -> None:
-    _bundle.unpack(pickle.loads(data))
 
 
 def share_with_spawned_processes() -> None:
@@ -319,7 +301,7 @@ def share_with_spawned_processes() -> None:
                 with contextlib.suppress(Exception):  # it uses what cannot be pickled, and only matters if the child needs it
                     handles: list[Any] = []
                     data = Dumped(value, (handles, None, [])).data
-                    definitions += [] if handles else [Reduced(_restore, (data,))]
+                    definitions += [] if handles else [Reduced(_bundle.unpack, (Reduced(pickle.loads, (data,)),))]
         return original(name) | {"covey": definitions}
 
     multiprocessing.spawn.get_preparation_data = get_preparation_data

@@ -3,10 +3,8 @@
 import collections
 import contextlib
 import contextvars
-import faulthandler
 import functools
 import gc
-import importlib
 import inspect
 import itertools
 import os
@@ -14,37 +12,19 @@ import pickle
 import socket
 import sys
 import threading
+import time
+import traceback
 import types
 from typing import Any, NoReturn
 
-from . import (
-    _channel,
-    _classes,
-    _context,
-    _devices,
-    _draws,
-    _globals,
-    _kept,
-    _libraries,
-    _loading,
-    _mapped,
-    _module_baselines,
-    _modules,
-    _native,
-    _new_files,
-    _open_files,
-    _output,
-    _proxy,
-    _session,
-    _settings,
-    _sharing,
-)
+from . import _channel, _context, _devices, _draws, _kept, _loading, _modules, _native, _new_files, _output, _proxy, _session, _sharing
 from ._actors import Description
 from ._channel import ENDS_BATCH, IS_SHARED, REPORTS_START, Channel, Job
-from ._code import Wrapper
-from ._errors import Raises, dump_exception, error
+from ._errors import dump_exception, error, raise_pickled
+from ._exceptions import Reduced
 from ._exiting import cancel_coroutines, exit_process, note_actor
-from ._pickling import Reduced, dump_value
+from ._loading import Call
+from ._pickling import dump_value
 from ._protocol import (
     CALL,
     CALL_METHOD,
@@ -53,33 +33,32 @@ from ._protocol import (
     DROP,
     ENDED,
     FOREIGN,
+    ITEM,
     NEXT,
     OPEN,
     OPEN_METHOD,
+    PRINTED,
     RAISED,
     RAISED_RETRYABLE,
     REFUSED,
     RETURNED,
     STALE,
     STARTED,
-    WARNING,
     Payload,
 )
 from ._running import Interrupted
 
 _NOTHING: Payload = b"", None
-_END = object()
+# A step of a generator goes on for so long, while its items fit into the socket, where each takes some more room.
+_STEP_S, _STEP_BYTES, _FRAME_BYTES = 0.001, 128 << 10, 768
 _IDLE_MS = 100
 _COPIED_KIB = 2048  # about what an interpreter writes of the pages that it has inherited
 
-_generators: dict[tuple[int, int], tuple[Any, _loading.Context]] = {}  # by target and opening job; the latter is 0 for a function
+forked_kib = 0
+_generators: dict[tuple[int, int], tuple[Any, Any]] = {}  # with contexts; by target and opening job, which is 0 for a function
 
 
-class _Forked:
-    kib = 0
-
-
-def _anonymous_kib() -> int:
+def anonymous_kib() -> int:
     with contextlib.suppress(OSError), open("/proc/self/statm", "rb") as file:
         _, resident, shared, *_ = map(int, file.read().split())
         return (resident - shared) * os.sysconf("SC_PAGESIZE") >> 10
@@ -93,18 +72,10 @@ class _Actor:
         self.thread = threading.get_ident()
         self.threads: Any = None
         self.permits: Any = None
-        self.waits: dict[object, Job] = {}  # see _stalls.py
         if description.max_concurrency > 1:
             from concurrent.futures import ThreadPoolExecutor
 
             self.threads = ThreadPoolExecutor(description.max_concurrency, description.title, _devices.select)
-
-
-class _Call:
-    """A job that is loaded."""
-
-    def __init__(self, function: Any, args: Any = (), kwargs: Any = None, retry_on: Any = (), context: Any = None) -> None:
-        self.function, self.args, self.kwargs, self.retry_on, self.context = function, args, kwargs, retry_on, context
 
 
 def _dump_results(values: Any, count: int, retry_on: Any) -> list[Payload]:
@@ -115,11 +86,10 @@ def _dump_results(values: Any, count: int, retry_on: Any) -> list[Payload]:
     try:
         payloads.extend(map(_sharing.dump_result, itertools.islice(values, count + 1)))
     except Exception as failure:
-        if not payloads or isinstance(failure, retry_on):
+        if len(payloads) in (0, count) or isinstance(failure, retry_on):
             raise
-        if len(payloads) == count:
-            _channel.send_output(WARNING, f"a generator has raised {failure!r} after its last result".encode())
-        return payloads + [dump_value(Raises(failure))] * (count - len(payloads))  # the values before it are right
+        raising = dump_value(Reduced(raise_pickled, ((dump_exception(failure)[0], None),)))
+        return payloads + [raising] * (count - len(payloads))  # the values before it are right
     if len(payloads) != count:
         raise ValueError(f"with returns={count}, a function has returned {'more' if len(payloads) > count else len(payloads)} values")
     return payloads
@@ -140,8 +110,24 @@ async def _construct(kind: Any, /, *args: Any, **kwargs: Any) -> Any:
     return instance
 
 
-async def _next_item(generator: Any) -> Any:
-    return await anext(generator, _END)
+async def _next_item(generator: Any) -> Payload | None:
+    async for item in generator:
+        return dump_value(item)
+    return None
+
+
+def _next_items(job: Job, generator: Any, context: _loading.Context, seconds: float) -> Payload | None:
+    """Returns the last item of a step, or None at the end. Earlier ones are sent at once, because the next may take long."""
+    deadline, room = time.monotonic() + seconds, _STEP_BYTES
+    for item in generator:
+        payload = dump_value(item)
+        room -= len(payload[0]) + _FRAME_BYTES
+        if payload[1] or room < 0 or job.unsent or time.monotonic() >= deadline:
+            return payload
+        _loading.check_late_imports(context)
+        _new_files.deliver()
+        _channel.channel.send(job, PRINTED, payload[0], ITEM)  # type: ignore[union-attr]
+    return None
 
 
 async def _close(generator: Any) -> None:
@@ -210,27 +196,27 @@ class _Runner:
         finally:
             _channel.current.set(None)
 
-    def _load(self, job: Job) -> _Call:
+    def _load(self, job: Job) -> Call:
         action = job.action
         if job.is_cancelled and action != DROP:
             raise Interrupted
         if action == CALL or action == OPEN:
-            function, args, kwargs, retry_on, context = _loading.load_task(job)
-            return _Call(function.__wrapped__ if isinstance(function, Wrapper) else function, args, kwargs, retry_on, context)
+            return _loading.load_task(job)
         if action == CALL_METHOD or action == OPEN_METHOD:
             name, args, kwargs, _, context = _loading.load_method(job)
-            return _Call(_method_of(job.actor.instance, name), args, kwargs, (), context)
+            return Call(_method_of(job.actor.instance, name), args, kwargs, (), context)
         if action == NEXT:
             generator, context = _generators[job.target, job.function]
             if hasattr(generator, "__anext__"):
-                return _Call(_next_item, (generator,), context=context)
-            return _Call(next, (generator, _END), context=context)
+                return Call(_next_item, (generator,), context=context)
+            may_run_ahead = job.actor is None and not job.flags & REPORTS_START and not self._checks_every_call
+            return Call(_next_items, (job, generator, context, _STEP_S * may_run_ahead), context=context)
         if action == DROP:
             return self._drop(job)
         if action == FOREIGN:
             from ._foreign import answer
 
-            return _Call(answer, (_loading.payload_of(job)[0],))
+            return Call(answer, (_loading.payload_of(job)[0],))
         assert action == CREATE
         description, (key, pickled_context), job.data = pickle.loads(job.data)
         job.actor = self._actor = _Actor(description)
@@ -243,16 +229,15 @@ class _Runner:
         kind, args, kwargs, _, context = _loading.load_constructor(job, key, pickled_context)
         if description.is_concurrent:
             self._event_loop()
-        kind = kind.__wrapped__ if isinstance(kind, Wrapper) else kind
-        return _Call(functools.partial(_construct, kind) if inspect.iscoroutinefunction(kind.__init__) else kind, args, kwargs, (), context)
+        return Call(functools.partial(_construct, kind) if inspect.iscoroutinefunction(kind.__init__) else kind, args, kwargs, (), context)
 
-    def _drop(self, job: Job) -> _Call:
+    def _drop(self, job: Job) -> Call:
         if job.actor is not None and not job.function:
-            return _Call(setattr, (job.actor, "instance", None))
+            return Call(setattr, (job.actor, "instance", None))
         generator = _generators.pop((job.target, job.function), [None])[0]
-        return _Call(_close, (generator,)) if hasattr(generator, "aclose") else _Call(getattr(generator, "close", int))
+        return Call(_close, (generator,)) if hasattr(generator, "aclose") else Call(getattr(generator, "close", int))
 
-    def _call(self, job: Job, call: _Call) -> None:
+    def _call(self, job: Job, call: Call) -> None:
         try:
             if job.flags & REPORTS_START and not inspect.iscoroutinefunction(call.function):
                 self._report_start(job)
@@ -270,11 +255,11 @@ class _Runner:
         job.flags &= ~REPORTS_START
         self._channel.send(job, STARTED)
 
-    def _schedule(self, job: Job, call: _Call, coroutine: Any) -> None:
+    def _schedule(self, job: Job, call: Call, coroutine: Any) -> None:
         self._coroutines += 1
         self._event_loop().create_task(self._await(job, call, coroutine))
 
-    async def _await(self, job: Job, call: _Call, coroutine: Any) -> None:
+    async def _await(self, job: Job, call: Call, coroutine: Any) -> None:
         import asyncio
 
         job.task, actor = asyncio.current_task(), job.actor
@@ -296,19 +281,19 @@ class _Runner:
             if _proxy.released:
                 self._loop.call_soon(_release)
 
-    def _conclude(self, job: Job, call: _Call, result: Any) -> None:
+    def _conclude(self, job: Job, call: Call, result: Any) -> None:
         action, status, payload = job.action, RETURNED, _NOTHING
         if call.context is not None:
             _loading.check_late_imports(call.context)
         if job.generators and (tokens := _draws.report(job)) and action in (CALL, CALL_METHOD) and not job.returns:
             result = Reduced(_draws.checked, (tokens, result))
-        if action == NEXT and result is _END:
+        if action == NEXT and result is None:
             status = ENDED
             del _generators[job.target, job.function]
         elif action == NEXT:
-            payload = dump_value(result)
+            payload = result
         elif job.returns:
-            _proxy.request("attach", None, self._channel.call(job, _dump_results, (result, job.returns, call.retry_on), None))
+            _proxy.ask_job("attach", None, self._channel.call(job, _dump_results, (result, job.returns, call.retry_on), None))
         elif action == CALL or action == CALL_METHOD:
             payload = _sharing.dump_result(result)
         elif action == FOREIGN:
@@ -318,7 +303,7 @@ class _Runner:
         elif action == CREATE:
             job.actor.instance = result
             note_actor(result)
-            payload = b"%d" % (_anonymous_kib() - _Forked.kib + _COPIED_KIB), None
+            payload = b"%d" % (anonymous_kib() - forked_kib + _COPIED_KIB), None
         elif action != DROP:
             key = job.target, job.number if action == OPEN_METHOD else 0
             _generators[key] = result if hasattr(result, "__anext__") else iter(result), call.context
@@ -339,17 +324,16 @@ class _Runner:
             raise failure
         if job.action == NEXT and not job.is_cancelled:
             _generators.pop((job.target, job.function), None)
-        if _mapped.last_copied and type(failure) is ValueError and "read-only" in str(failure):
-            _channel.warn(f"a call has a read-only copy of the mapped file {_mapped.last_copied}; return the values instead")
         if _context.Rank.gang and job.action == CALL_METHOD and not job.is_cancelled:
-            _context.report_failure_of_rank(failure)
+            text = traceback.format_exception_only(type(failure), failure)[0].strip()[:500]  # for the ranks that wait for this one
+            _proxy.ask_job("set_exception_text", text.encode(errors="backslashreplace").decode())
         if job.is_cancelled:
             self._answer(job, CANCELLED, _NOTHING, self._must_be_replaced(has_failed=True))
-        elif isinstance(failure, _loading.Stale):
+        elif isinstance(failure, _kept.Stale):
             self._answer(job, STALE, _NOTHING)
-        elif isinstance(failure, _loading.Refusal) and job.action != CALL_METHOD:
+        elif isinstance(failure, _modules.Mismatch) and job.action != CALL_METHOD:
             self._answer(job, REFUSED, (str(failure).encode(errors="replace"), None))
-        elif isinstance(failure, _loading.Refusal):
+        elif isinstance(failure, _modules.Mismatch):
             self._answer(job, RAISED, dump_exception(error(f"the actor's worker cannot run this: {failure}", "build_mismatch")))
         else:
             status = RAISED_RETRYABLE if isinstance(failure, retry_on) else RAISED
@@ -359,10 +343,9 @@ class _Runner:
         _native.refuse_if_forked()  # a child of the task has returned from it
         if job.unsent:
             _output.flush(job)
-        if _new_files.outbox is not None:
-            _new_files.deliver()
+        _new_files.deliver()
         if payload[1]:
-            _proxy.request("attach", payload[1], [])
+            _proxy.ask_job("attach", payload[1], [])
         job.is_done, job.data, job.inputs, self._must_end = True, None, None, must_end or status == STALE
         _Runner._is_spoiled |= must_end
         self._channel.unfinished.pop(job.number, None)
@@ -493,29 +476,11 @@ class _MainRunner(_Runner):
         return True
 
 
-def prepare() -> None:
-    """Does once, before the forks, what each interpreter needs."""
-    sys.path[:] = [os.path.abspath(each) for each in sys.path]  # tasks follow the script to other folders
-    importlib.invalidate_caches()  # in newer Pythons, the first call imports some 60 modules
-    _settings.note_start()
-    _settings.keep_directory()
-    _libraries.watch_imports()
-    _globals.share_with_spawned_processes()
-    _modules.generation()
-    _module_baselines.in_worker = True
-    _classes.current = set()
-    _open_files.protect_logs()
-    _output.install()
-    faulthandler.enable(2)
-    _Forked.kib = _anonymous_kib()
-
-
 def main(number: int, connection: socket.socket, connector: socket.socket, worker: int, gpu_count: int, is_threaded: bool) -> NoReturn:
     """Exits when the worker has closed the connection."""
     sys.modules["__mp_main__"] = sys.modules["__main__"] = types.ModuleType("__main__")  # for the script's globals
     _native.become_interpreter()
     _proxy.attach(connector, worker, number)
-    _session.become_interpreter(_proxy.session)
     _devices.held = list(range(gpu_count))
     _channel.channel, _channel.is_threaded = Channel(connection), is_threaded
     _MainRunner(_channel.channel).serve(number)

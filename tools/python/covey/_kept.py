@@ -3,7 +3,7 @@
 Nothing is undone. To start again, this module forgets the digest of a value, so that the next call that uses it loads it again.
 """
 
-import inspect
+import collections
 import sys
 import weakref
 from collections.abc import Iterable, Mapping
@@ -16,6 +16,10 @@ from ._protocol import ATOMS
 Key = tuple[str, str]
 _MAX_KEYS = 4096
 _MAX_SCOPES = 64
+
+
+class Stale(Exception):
+    """Only a new interpreter has the script's values and code."""
 
 
 class Scope(NamedTuple):
@@ -47,21 +51,15 @@ class _History:
         self.pickle: object = None  # equal for the values that were loaded together
 
 
-class Generation:
-    """Changes whenever a value is installed or forgotten."""
-
-    number = 0
-
-
 scope = Scope()  # of the latest call
+generation = 0  # changes whenever a value is installed or forgotten
 has_run_task = False
 namespaces: dict[str, dict[str, Any]] = {}  # of modules other than the script, for their local functions
 with_handles: set[Key] = set()
 # By id, the handles of actors that tasks have got since the last collection. A class or a recursive function holds them in a cycle.
 new_handles: "weakref.WeakValueDictionary[int, Any]" = weakref.WeakValueDictionary()
-hidden: dict[Key, Any] = {}
 _variables: dict[Key, tuple[Any, int | None]] = {}  # as they were received, with their digests
-_histories: dict[Key, _History] = {}
+_histories: dict[Key, _History] = collections.defaultdict(_History)
 
 
 def namespace(module: str) -> dict[str, Any]:
@@ -74,43 +72,37 @@ def received(key: Key) -> tuple[Any, int | None]:
     return (_variables.get(key) if key[0] else _classes.installed.get(key[1])) or (None, None)
 
 
-def _history(key: Key) -> _History:
-    return _histories.get(key) or _histories.setdefault(key, _History())
-
-
 def install(key: Key, digest: int | None, value: Any, pickle: object = None) -> None:
     """A value without a digest has handles."""
-    Generation.number += 1
+    global generation
+    generation += 1
     (with_handles.add if digest is None else with_handles.discard)(key)
-    _history(key).pickle = pickle
+    _histories[key].pickle = pickle
     if key[0]:
         namespace(key[0])[key[1]] = value
         _variables[key] = value, digest
     else:
         _classes.installed[key[1]] = value, digest
-        _history(key).attributes = frozenset(vars(value))
+        _histories[key].attributes = frozenset(vars(value))
 
 
 def pickle_of(keys: list[Key], digests: Mapping[Key, int | None]) -> object:
     """Returns what `install` has got for them, or None unless they are installed with these digests, and share what they share in the script."""
-    pickles = {_history(key).pickle if digests[key] is not None and received(key)[1] == digests[key] else None for key in keys}
+    pickles = {_histories[key].pickle if digests[key] is not None and received(key)[1] == digests[key] else None for key in keys}
     return pickles.pop() if len(pickles) == 1 else None
 
 
-def start_again(keys: Iterable[Key], changed: Iterable[Key] = ()) -> None:
+def start_again(keys: Iterable[Key] = _histories, changed: Iterable[Key] = ()) -> None:
     """Spares each cache and what its function uses, unless the script has changed some of that, or a task has assigned it."""
+    global generation
     caches = [each.needs for each in _histories.values() if each.needs and each.needs.isdisjoint(changed)]
     for key in set(keys).difference(*(needs for needs in caches if not any(map(_is_assigned, needs)))):
-        Generation.number += 1
+        generation += 1
         if key[0]:
             _variables.pop(key, None)
         elif (kind := _classes.installed.pop(key[1], (None,))[0]) is not None:
-            for name in vars(kind).keys() - _history(key).attributes if _history(key).attributes else ():
+            for name in vars(kind).keys() - _histories[key].attributes if _histories[key].attributes else ():
                 delattr(kind, name)
-
-
-def start_all_again() -> None:
-    start_again(list(_histories))
 
 
 def _is_assigned(key: Key) -> bool:
@@ -126,7 +118,7 @@ def use(digests: Mapping[Key, int | None], caches: Mapping[Key, frozenset[Key]])
     is_from_script = job is not None and bool(job.flags & _channel.IS_FROM_SCRIPT)
     changed, left_behind = [], []
     for key, digest in digests.items():
-        history, (value, installed) = _history(key), received(key)
+        history, (value, installed) = _histories[key], received(key)
         if digest is not None:
             before = installed if installed is not None and type(value) in ATOMS else history.digests.get(is_from_script, digest)
             changed += [key] if before != digest else []
@@ -135,14 +127,15 @@ def use(digests: Mapping[Key, int | None], caches: Mapping[Key, frozenset[Key]])
         history.companions.update(digests)
         history.needs = caches.get(key, frozenset())
     if changed or left_behind:
-        start_again(set(left_behind).union(*(_history(key).companions for key in changed)), changed)
+        start_again(set(left_behind).union(*(_histories[key].companions for key in changed)), changed)
     return bool(changed)
 
 
 def limit_size() -> None:
     """A script may define new classes without end."""
+    global generation
     if len(_histories) > _MAX_KEYS:
-        Generation.number += 1
+        generation += 1
         _classes.installed.clear()
         for key in [key for key in _histories if not key[0]]:
             del _histories[key]
@@ -161,31 +154,17 @@ def release_handles() -> None:
             _classes.installed.pop(name, None)
 
 
-def hide_all_but(brought: set[Key]) -> None:
-    """For a call that looks names up at run time. It must not find the old data of other functions."""
-    for key, (value, _) in _variables.items():
-        if key not in brought and not callable(value) and not inspect.ismodule(value) and key[1] in namespace(key[0]):
-            hidden[key] = namespace(key[0]).pop(key[1])
-
-
-def show_hidden() -> None:
-    while hidden:
-        (module, name), value = hidden.popitem()
-        namespace(module).setdefault(name, value)
-
-
 def fill_stored_class(kind: type, parts: tuple[str, _classes.SetState, Any, int]) -> None:
     """Loads a class in an object of `put`, whose methods have copies of their globals. Tasks keep those while the digest is the same."""
     identity, setter, state, digest = parts
     if _channel.is_threaded or not _channel.is_in_plain_task() or not _classes.may_fill(kind, identity):
         return _classes.fill_if_needed(kind, parts[:3])
     limit_size()
-    if scope.follows_ended(_history(key := ("", identity)).scopes) or received(key)[1] != digest:
+    if scope.follows_ended(_histories[key := ("", identity)].scopes) or received(key)[1] != digest:
         start_again([key])
         install(key, digest, _classes.fill(kind, setter, state))
 
 
 def forget_all() -> None:
     """Runs at the end of the process."""
-    show_hidden()
     _variables.clear()

@@ -26,8 +26,6 @@ _FOR_WORKERS = ("COVEY_PYTHON_SHARED", "COVEY_PYTHON_STOP_GRACE")  # also for th
 
 _HASH_SEED = str(int.from_bytes(os.urandom(4), "little") or 1)  # for all workers that this process starts
 
-_PROGRAM = "import os, sys\n" + WORKER
-
 # What a launcher says about one process, and neither its children nor a job within it must inherit.
 PEER_VARIABLES = [*_native.peer_variables, "COVEY_CLUSTER"]
 
@@ -37,13 +35,6 @@ def inherited_environment(*without: str) -> dict[str, str]:
     hidden = {*_native.peer_variables, "COVEY_PAUSE_FILE", *without}
     hidden |= {name for name, value in os.environ.items() if name.startswith("COVEY_") and value.startswith("/proc/self/")}
     return {name: value for name, value in os.environ.items() if name not in hidden}
-
-
-def _environment(changes: Mapping[str, str]) -> dict[str, str]:
-    kept = inherited_environment("COVEY_CLUSTER", "COVEY_THREADS", "COVEY_HOST_SHARE")
-    if kept.get("COVEY_GPUS") != "0":
-        kept.pop("COVEY_GPUS", None)  # the launcher shares them out
-    return kept | dict(changes)
 
 
 class Launcher:
@@ -62,16 +53,19 @@ class Launcher:
                 variables = {"COVEY_PYTHON_THREADS": os.environ.get("COVEY_PYTHON_THREADS", "1"), **variables}
             variables = {**{name: os.environ[name] for name in _FOR_WORKERS if name in os.environ}, **variables}
             settings = [word for name, value in variables.items() for word in ("--env", f"{name}={value}")]
-            command = [f"{_PACKAGE}/bin/peerd", "run", *arguments, *remote_options, *settings, sys.executable, "-c", _PROGRAM, ""]
+            command = [f"{_PACKAGE}/bin/peerd", "run", *arguments, *remote_options, *settings, sys.executable, "-c", WORKER, ""]
         else:
             # The launcher gives a job a temporary folder that ends with it, but the files of tasks are the script's.
             temporary = variables.get("TMPDIR", os.environ.get("TMPDIR", ""))
             variables = {**variables, "COVEY_PYTHON_WORKERS": str(workers), "COVEY_PYTHON_TMPDIR": temporary}
-            command = [f"{_PACKAGE}/bin/peerd-run", *arguments, sys.executable, "-c", _PROGRAM, sys.path[0], os.path.dirname(_PACKAGE)]
+            command = [f"{_PACKAGE}/bin/peerd-run", *arguments, sys.executable, "-c", WORKER, sys.path[0], os.path.dirname(_PACKAGE)]
+        kept = inherited_environment("COVEY_CLUSTER", "COVEY_THREADS", "COVEY_HOST_SHARE")
+        if kept.get("COVEY_GPUS") != "0":
+            kept.pop("COVEY_GPUS", None)  # the launcher shares them out
         self._socket, other = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         self._key_files: list[int] = []
         with other:
-            self._process = start_peerd(command, _environment(variables), stdin=other.fileno())
+            self._process = start_peerd(command, {**kept, **variables}, stdin=other.fileno())
         try:
             self.variables = self._receive()
         except BaseException:
@@ -83,7 +77,8 @@ class Launcher:
         self._socket.settimeout(None)
         text, files, _, _ = socket.recv_fds(self._socket, 1 << 17, _MAX_DESCRIPTORS)
         if not text:
-            raise Error(f"cannot start the workers: peerd has ended with the code {self._process.wait()}, and has printed why")
+            self._process.wait()
+            raise Error(f"cannot start the workers: {self.ending()}")
         variables = dict(each.split("=", 1) for each in os.fsdecode(text).split("\0"))
         names = [name for name, value in variables.items() if name.endswith("_FD") or value.startswith(_OWN_FILES)]
         for name, file in zip(names, files, strict=True):
@@ -95,11 +90,9 @@ class Launcher:
             variables.pop("COVEY_MEMORY_MIB", None)  # this process puts objects for all workers
         return variables
 
-    def has_ended(self) -> bool:
-        return self._process.poll() is not None
-
-    def describe_end(self) -> str:
-        return f"peerd has ended with the code {self._process.poll()}, and has printed why"
+    def ending(self) -> str:
+        """Returns an empty text while it runs."""
+        return "" if self._process.poll() is None else f"peerd has ended with the code {self._process.poll()}, and has printed why"
 
     def close(self, waits: bool) -> None:
         if os.getpid() == self._owner:  # a forked child only gives up its copy of the socket

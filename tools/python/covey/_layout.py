@@ -20,15 +20,6 @@ def lay_out(data: bytes, buffers: list[pickle.PickleBuffer]) -> tuple[list[tuple
     return [(0, header), *zip(table[::2], parts, strict=True)], end
 
 
-def join(pieces: list[tuple[int, Any]]) -> bytes:
-    """Returns the bytes of a payload that has the pieces itself."""
-    joined, end = [ON_HEAP], 0
-    for offset, piece in pieces:
-        joined += [bytes(offset - end), piece]
-        end = offset + len(piece)
-    return b"".join(joined)
-
-
 def ranges_of(whole: memoryview) -> list[tuple[int, int]]:
     """Returns the offset and size of each part."""
     (count,) = struct.unpack_from("<Q", whole)

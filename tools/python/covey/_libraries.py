@@ -5,18 +5,17 @@ a library for this: a worker sets one up when its own code imports it.
 """
 
 import contextlib
-import functools
 import operator
 import os
 import pickle
 import sys
 import threading
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from typing import Any, NamedTuple
 
 import cloudpickle
 
-from . import _channel, _environment, _registries
+from . import _channel, _environment, _modules, _registries
 from ._protocol import ATOMS
 
 # By module, the pickle of each setting. It is empty if the value has none.
@@ -238,36 +237,25 @@ def apply(theirs: State, is_forced: bool = False) -> None:
 def are_changed_by_tasks() -> bool:
     applied = {**_defaults, **_applied, **thread.applied}
     names = _defaults.keys() & sys.modules.keys()
-    return any(data != applied[name].get(key, data) for name in names for key, data in _read(name).items())
+    has_other_settings = any(data != applied[name].get(key, data) for name in names for key, data in _read(name).items())
+    return has_other_settings or _environment.is_changed_by_tasks()
 
 
 def _note_import(name: str) -> None:
     with contextlib.suppress(AttributeError, TypeError):  # another module of that name
-        _defaults[name] = _read(name)
-        _set_up(name)
+        if name in sys.modules and name not in _defaults:
+            _defaults[name] = _read(name)
+            _set_up(name)
 
 
-def _execute(loader: Any, module: Any) -> None:
-    del loader.exec_module
-    loader.exec_module(module)
-    _note_import(loader.name)
-
-
-class _Finder:
-    @staticmethod
-    def find_spec(name: str, path: Any = None, target: Any = None) -> Any:
-        if name not in _LIBRARIES or name in _defaults:
-            return None
-        later: list[Any] = sys.meta_path[sys.meta_path.index(_Finder) + 1 :]
-        spec = next(filter(None, (each.find_spec(name, path, target) for each in later if hasattr(each, "find_spec"))), None)
-        if spec is not None and getattr(spec.loader, "name", None) == name:  # the loader serves only this module
-            spec.loader.exec_module = functools.partial(_execute, spec.loader)
-        return spec
+@contextlib.contextmanager
+def _around_import(module: Any) -> Iterator[None]:
+    yield
+    _note_import(module.__name__)
 
 
 def watch_imports() -> None:
     """Notes the defaults of each library, now or when it is imported. It must run before the user's code."""
-    if not _defaults:
-        sys.meta_path.insert(0, _Finder)
-        for name in _LIBRARIES.keys() & sys.modules.keys():
-            _note_import(name)
+    for name in _LIBRARIES:
+        _modules.around_imports[name] = _around_import
+        _note_import(name)

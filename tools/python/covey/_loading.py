@@ -3,43 +3,19 @@
 import os
 import pickle
 import threading
-from typing import Any
+from typing import Any, NamedTuple
 
-from . import (
-    _bundle,
-    _channel,
-    _classes,
-    _draws,
-    _environment,
-    _kept,
-    _lasting,
-    _libraries,
-    _module_variables,
-    _modules,
-    _parts,
-    _pickling,
-    _proxy,
-    _settings,
-)
+from . import _bundle, _channel, _classes, _draws, _kept, _libraries, _module_variables, _modules, _parts, _pickling, _proxy, _settings
 from ._channel import HAS_LINKS, IS_FROM_SCRIPT, Job
-from ._code import REUSABLE
+from ._code import REUSABLE, Wrapper
 from ._errors import error
 from ._exceptions import Error
+from ._kept import Stale
+from ._modules import Mismatch
 from ._protocol import Payload
 
 _MAX_CACHED = 256
 _MAX_CACHED_BYTES = 256 << 20
-
-# What is called, its arguments and keywords, the exceptions to retry, and the caller's context.
-Loaded = tuple[Any, tuple[Any, ...], dict[str, Any] | None, tuple[Any, ...], "Context"]
-
-
-class Refusal(Exception):
-    """This worker cannot load a call, and has not run it."""
-
-
-class Stale(Exception):
-    """A new interpreter could load it."""
 
 
 class Context:
@@ -53,6 +29,16 @@ class Context:
         values = {key: each._replace(data=_parts.fetch(each.data)) for key, each in variables.values.items()}
         self.variables: _module_variables.State = variables._replace(values=values)
         self.generation: int | None = None  # of this process's modules, when they were found to fit
+
+
+class Call(NamedTuple):
+    """A job that is loaded."""
+
+    function: Any
+    args: tuple[Any, ...] = ()
+    kwargs: dict[str, Any] | None = None
+    retry_on: tuple[Any, ...] = ()
+    context: Context | None = None
 
 
 class _State:
@@ -69,7 +55,7 @@ class _State:
 
 def payload_of(job: Job) -> tuple[Payload, list[Payload] | None]:
     """Also returns the results of the futures among the arguments."""
-    handles, inputs = _proxy.request("links") if job.flags & HAS_LINKS else (None, None)
+    handles, inputs = _proxy.ask_job("links") if job.flags & HAS_LINKS else (None, None)
     return (job.data, handles), inputs
 
 
@@ -104,20 +90,22 @@ def _function(key: int) -> Any:
     return loaded.value if key & REUSABLE else pickle.loads(source)[0]
 
 
-def _compare(context: Context, may_reload: bool = False) -> None:
-    """Raises Mismatch."""
+def _compare(context: Context, may_reload: bool = False) -> bool:
+    """Raises Mismatch. Returns False if this process has imported nothing since the last comparison."""
+    if context.generation == _modules.generation():
+        return False
     context.generation = None
     _modules.adopt_paths(context.modules)
     if _modules.compare(context.modules, may_reload):
         _State.functions.clear()
     context.generation = _modules.generation()
+    return True
 
 
 def check_late_imports(context: Context) -> None:
     try:
-        if context.generation != _modules.generation():
-            _compare(context)
-    except _modules.Mismatch as failure:
+        _compare(context)
+    except Mismatch as failure:
         raise error(f"the result of a worker is not used, because {failure}", "build_mismatch") from None
 
 
@@ -126,7 +114,7 @@ def _initialize(key: int, context: Context) -> None:
     _settings.apply(context.settings)
     _draws.reseed_libraries()
     try:
-        with _lasting.initializing():
+        with _bundle.initializing():
             function(*args)
     except Exception as failure:
         raise Error(f"the executor's initializer has raised {failure!r}") from failure
@@ -138,89 +126,76 @@ def _take_context(job: Job, context: Context) -> None:
     """Raises Stale if only a new process can start from the script's values."""
     is_reused = _kept.has_run_task and _channel.is_in_plain_task() and not _channel.is_threaded
     # Undoing what tasks have changed here could break the modules that they have imported.
-    if is_reused and context.scope.number > _State.newest_scope and (_environment.is_changed_by_tasks() or _libraries.are_changed_by_tasks()):
+    if is_reused and context.scope.number > _State.newest_scope and _libraries.are_changed_by_tasks():
         raise Stale
     _State.newest_scope = max(_State.newest_scope, context.scope.number)
-    follows_ended, has_changed = context.scope.follows_ended(_State.scopes), _module_variables.differs(context.variables)
-    if is_reused and (follows_ended or has_changed):
-        _module_variables.start_again(is_thorough=follows_ended)
-    if is_reused and has_changed:
-        _kept.start_all_again()
+    follows_ended, changed = context.scope.follows_ended(_State.scopes), _module_variables.changes_in(context.variables)
+    if is_reused and (follows_ended or changed):
+        _module_variables.start_again(follows_ended, changed)
+    if is_reused and changed:
+        _kept.start_again()
         _State.functions.clear()
     if context.scope != _kept.scope:
         _kept.scope = context.scope
-        _kept.Generation.number += 1
+        _kept.generation += 1
     _settings.apply_before_loading(context.settings)
     is_special = job.actor is not None and (job.actor.description.gang or os.path.exists("/dev/nvidiactl"))
     _module_variables.adopt(context.variables.only_certain() if is_special else context.variables, may_restart=is_reused)
     _State.context = context
 
 
-def _load(job: Job, context: Context, is_method: bool, takes_settings: bool) -> Loaded:
-    """Raises Refusal and Stale."""
+def _load(job: Job, context: Context, is_method: bool, takes_settings: bool) -> Call:
+    """Raises Stale, or Mismatch if this worker cannot load the call."""
     try:
-        if context.generation != _modules.generation():
-            _compare(context, may_reload=is_method)
-    except _modules.Mismatch as failure:
-        is_stale = isinstance(failure, _modules.Outdated) and _kept.has_run_task
-        raise (Stale if is_stale else Refusal)(str(failure)) from None
-    has_new_context = takes_settings and context is not _State.context
+        _compare(context, may_reload=is_method)
+    except _modules.Outdated as failure:
+        raise (Stale if _kept.has_run_task else Mismatch)(str(failure)) from None
     _classes.current = set(_State.own_classes)
-    _kept.show_hidden()
     try:
-        try:
-            if has_new_context:
-                _take_context(job, context)
-            if job.initializer != _State.initializer:
-                _initialize(job.initializer, context)
-            function = _function(job.function) if job.function else None
-            if job.flags & HAS_LINKS:
-                payload, inputs = payload_of(job)
-                target, args, kwargs, retry_on = _pickling.load(payload, inputs, then=_bundle.unpack)
-            else:
-                target, args, kwargs, retry_on = _bundle.unpack(pickle.loads(job.data))
-            job.data = None
-        finally:
-            _bundle.finish_call()
-            if has_imported := context.generation != _modules.generation():
-                _compare(context)
-    except _module_variables.Outdated:
-        raise Stale from None
-    except _modules.Mismatch as failure:
-        raise Refusal(str(failure)) from None
+        if takes_settings and context is not _State.context:
+            _take_context(job, context)
+        if job.initializer != _State.initializer:
+            _initialize(job.initializer, context)
+        function = _function(job.function) if job.function else None
+        if job.flags & HAS_LINKS:
+            payload, inputs = payload_of(job)
+            target, args, kwargs, retry_on = _pickling.load(payload, inputs, then=_bundle.unpack)
+        else:
+            target, args, kwargs, retry_on = _bundle.unpack(pickle.loads(job.data))
+        job.data = None
     except ImportError as failure:
-        raise Refusal(f"{type(failure).__name__}: {failure}") from None
+        raise Mismatch(f"{type(failure).__name__}: {failure}") from None
+    finally:
+        has_imported = _compare(context)
     if takes_settings and context.settings is not _settings.Applied.settings:
         _settings.apply(context.settings)
     if takes_settings and (has_imported or is_method or _channel.is_threaded):  # some settings belong to a thread
         _libraries.apply(context.settings.libraries, is_forced=has_imported and _channel.is_in_plain_task())
     if (has_imported or not _kept.has_run_task) and _channel.is_in_plain_task():
         _draws.reseed_libraries()  # an installed package may have seeded them
-    return function if job.function else target, args, kwargs, retry_on, context
+    function = function if job.function else target
+    return Call(function.__wrapped__ if isinstance(function, Wrapper) else function, args, kwargs, retry_on, context)
 
 
-def load_task(job: Job) -> Loaded:
+def load_task(job: Job) -> Call:
     if not _channel.is_threaded:
         _settings.restore_directory()
-    if has_objects := job.flags & HAS_LINKS:
-        _pickling.read_in_place(True)
+    _pickling.state.reads_in_place = True
     try:
         with _State.lock:
             return _load(job, _context(job.context), is_method=False, takes_settings=True)
     finally:
-        if has_objects:
-            _pickling.read_in_place(False)
-        _kept.has_run_task = True
+        _pickling.state.reads_in_place, _kept.has_run_task = False, True
 
 
-def load_constructor(job: Job, key: int, data: bytes) -> Loaded:
+def load_method(job: Job) -> Call:
+    """What a task or another actor has set does not reach an actor."""
+    with _State.lock:
+        return _load(job, _context(job.context), is_method=True, takes_settings=bool(job.flags & IS_FROM_SCRIPT))
+
+
+def load_constructor(job: Job, key: int, data: bytes) -> Call:
     with _State.lock:
         loaded = _load(job, _context(key, data), is_method=True, takes_settings=True)
         _State.own_classes = frozenset(_classes.current or ())
         return loaded
-
-
-def load_method(job: Job) -> Loaded:
-    """What a task or another actor has set does not reach an actor."""
-    with _State.lock:
-        return _load(job, _context(job.context), is_method=True, takes_settings=bool(job.flags & IS_FROM_SCRIPT))

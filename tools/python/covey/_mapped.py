@@ -9,18 +9,18 @@ import sys
 import weakref
 from typing import Any, NamedTuple
 
-from ._exceptions import Error
+from ._exceptions import Error, Reduced
 
 _MAX_SPARE_BYTES = 1 << 20  # up to this size, a copy goes along even to this host, in case the file is deleted meanwhile
 _COPYING_PROTOCOL = 4  # with 5, an array could lend its memory to the pickle
 
+Identity = tuple[str, int, int]
 are_workers_local = False
-last_copied = ""  # the path of a writable file of which this process has only a copy
 
 
 class _File(NamedTuple):
     path: str
-    identity: tuple[str, int, int] | None  # None: it is deleted
+    identity: Identity | None  # None: it is deleted
     origin: int  # the address that its first byte would have
 
 
@@ -36,7 +36,8 @@ def _host() -> str:
     return os.uname().nodename
 
 
-def _identity(file: str | int) -> tuple[str, int, int] | None:
+def identity_of(file: str | int) -> Identity | None:
+    """Returns a value that is equal for the processes that have the very same file or folder."""
     with contextlib.suppress(OSError):
         about = os.stat(file)
         return _host(), about.st_dev, about.st_ino
@@ -51,7 +52,7 @@ def _file_at(address: int) -> _File | None:
             if start <= address < end:
                 path = os.fsdecode(b"".join(name))
                 is_file = rights.endswith(b"s") and not path.startswith("/dev/zero")
-                return _File(path, _identity(path), start - int(offset, 16)) if is_file else None
+                return _File(path, identity_of(path), start - int(offset, 16)) if is_file else None
     return None
 
 
@@ -84,16 +85,6 @@ def _file_behind(array: Any) -> _File | None:
     return _files[owner]
 
 
-class _Reduced:
-    """Is pickled as the value whose reduction it has."""
-
-    def __init__(self, reduced: Any) -> None:
-        self._reduced = reduced
-
-    def __reduce__(self) -> Any:
-        return self._reduced
-
-
 def reduce(array: Any, is_for_call: bool) -> Any:
     """Returns None for an array that is sent as any other.
 
@@ -105,8 +96,8 @@ def reduce(array: Any, is_for_call: bool) -> Any:
         return None
     if _has_own_pickle(kind):
         own = copyreg.dispatch_table[kind](array) if kind in copyreg.dispatch_table else array.__reduce_ex__(_COPYING_PROTOCOL)
-        return _read_only, (_Reduced(own), file.path, array.flags.writeable)
-    is_reachable = is_for_call and are_workers_local and file.identity is not None and file.identity == _identity(file.path)
+        return _read_only, (Reduced(*own),)
+    is_reachable = is_for_call and are_workers_local and file.identity is not None and file.identity == identity_of(file.path)
     copy = None if is_reachable and array.nbytes > _MAX_SPARE_BYTES else sys.modules["numpy"].array(array)
     layout = {"shape": array.shape, "dtype": array.dtype, "offset": array.ctypes.data - file.origin, "strides": array.strides}
     end = layout["offset"] + array.itemsize + sum((count - 1) * max(step, 0) for count, step in zip(array.shape, array.strides))
@@ -123,11 +114,11 @@ def _is_from_memmap(array: Any) -> bool:
     return isinstance(array, numpy.memmap)
 
 
-def _map(path: str, identity: tuple[str, int, int] | None, size: int, is_writable: bool) -> mmap.mmap | None:
-    if identity is None or _identity(path) != identity:
+def _map(path: str, identity: Identity | None, size: int, is_writable: bool) -> mmap.mmap | None:
+    if identity is None or identity_of(path) != identity:
         return None
     with contextlib.suppress(OSError), open(path, "r+b" if is_writable else "rb") as file:
-        if _identity(file.fileno()) != identity or os.fstat(file.fileno()).st_size < size:
+        if identity_of(file.fileno()) != identity or os.fstat(file.fileno()).st_size < size:
             return None
         mapping = _opened.get((identity, is_writable))
         if mapping is None or mapping.closed or len(mapping) < size:
@@ -137,10 +128,8 @@ def _map(path: str, identity: tuple[str, int, int] | None, size: int, is_writabl
     return None
 
 
-def _read_only(copy: Any, path: str, was_writable: bool) -> Any:
-    global last_copied
+def _read_only(copy: Any) -> Any:
     if is_array(type(copy)):
-        last_copied = path if was_writable else last_copied
         copy.flags.writeable = False
     return copy
 
@@ -152,8 +141,7 @@ def _load(path: str, identity: Any, end: int, layout: dict[str, Any], is_writabl
     if mapping is None:
         if copy is None:
             raise Error(f"cannot map {path}: it was deleted or replaced after the call was made; keep it until the call has ended")
-        _read_only(copy, path, is_writable)
-        return copy if kind is numpy.ndarray else numpy.ndarray.view(copy, kind)
+        return numpy.ndarray.view(_read_only(copy), kind)
     array: Any = numpy.ndarray.__new__(kind, buffer=mapping, **layout)
     if isinstance(array, numpy.memmap):
         array._mmap, array.filename, array.offset, array.mode = mapping, path, layout["offset"], "r+" if is_writable else "r"

@@ -45,7 +45,7 @@ for _name in [*_OPERATORS.split(), "int", "float", "fspath", *(side + each for e
     setattr(Unsendable, f"__{_name}__", Unsendable._raise)
 
 
-def _attributes(value: Any) -> dict[str, Any] | None:
+def attributes_of(value: Any) -> dict[str, Any] | None:
     """Runs no `__getattr__`."""
     try:
         found = object.__getattribute__(value, "__dict__")
@@ -71,7 +71,7 @@ def entries_of(value: Any) -> Any:
     kind = type(value)
     if issubclass(kind, (dict, list)):
         return value
-    return None if issubclass(kind, (type, types.ModuleType, types.FunctionType)) or _caches.is_cache(value) else _attributes(value)
+    return None if issubclass(kind, (type, types.ModuleType, types.FunctionType)) or _caches.is_cache(value) else attributes_of(value)
 
 
 class Whole(NamedTuple):
@@ -93,7 +93,7 @@ class Whole(NamedTuple):
             own.extend(value)
         elif not _has_only_attributes(type(own)):
             return value
-        if (attributes := _attributes(own)) is not None:
+        if (attributes := attributes_of(own)) is not None:
             attributes.clear()
             attributes.update(vars(value))
         return own
@@ -135,7 +135,7 @@ class Insides(NamedTuple):
     def merge(self, own: Any, title: str) -> Any:
         insides = pickle.loads(self.data)
         if _caches.is_cache(own):
-            _caches.fill(own, insides)
+            _caches.receive(own, insides)
         elif type(own) is contextvars.ContextVar:
             if (token := _tokens.pop(own, None)) is not None:
                 with contextlib.suppress(ValueError):  # another thread has set it

@@ -1,15 +1,13 @@
 """What the variables of the user's modules and the attributes of their classes were when this process last looked."""
 
 import abc
-import contextlib
-import functools
 import gc
 import sys
 import types
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from typing import Any, NamedTuple
 
-from . import _caches, _contents, _merging, _modules, _names, _pickling
+from . import _caches, _contents, _merging, _modules, _pickling
 from ._merging import MISSING
 from ._protocol import ATOMS
 
@@ -75,7 +73,7 @@ class Namespace:
         self.known = {name: Known(each, None) if _merging.is_foreign(each) else Known.of(each) for name, each in values.items()}
         self.imported = dict(self.known)
         for name, value in values.items():
-            if self._is_definition(name, value):
+            if type(value) is object or self._is_definition(name, value):
                 _pickling.note_original((module, prefix, name), value)
 
     def _is_definition(self, name: str, value: Any) -> bool:
@@ -115,10 +113,6 @@ class Namespace:
         elif value is not MISSING and self.entries.get(name, MISSING) is not value:
             setattr(self.owner, name, value)
 
-    def lists_subclasses(self) -> bool:
-        functions = [getattr(each, "__func__", each) if type(each) in (classmethod, staticmethod) else each for each in self._values().values()]
-        return any(type(each) is types.FunctionType and _names.lists_subclasses(each.__code__) for each in functions)
-
 
 def _may_change(known: Known, is_thorough: bool) -> bool:
     value, contents = known
@@ -142,39 +136,11 @@ def namespaces_of(module: Any, is_late: bool) -> list[Namespace]:
     return found
 
 
-Around = Callable[[Any], contextlib.AbstractContextManager[None]]  # takes a module, and encloses the run of its code
-
-
-def _execute(loader: Any, around: Around, module: Any) -> None:
-    del loader.exec_module
-    with around(module):
-        loader.exec_module(module)
-
-
-class _Finder:
-    def __init__(self, around: Around) -> None:
-        self._around = around
-
-    def find_spec(self, name: str, path: Any = None, target: Any = None) -> Any:
-        if not _modules.may_be_users(name):
-            return None
-        later: list[Any] = sys.meta_path[sys.meta_path.index(self) + 1 :]
-        spec = next(filter(None, (each.find_spec(name, path, target) for each in later if hasattr(each, "find_spec"))), None)
-        if spec is not None and _is_users_source(spec) and getattr(spec.loader, "name", None) == name:  # the loader serves only this module
-            spec.loader.exec_module = functools.partial(_execute, spec.loader, self._around)
-        return spec
-
-
-def _is_users_source(spec: Any) -> bool:
-    origin = getattr(spec, "origin", None)
-    return isinstance(origin, str) and origin.endswith(".py") and "-packages/" not in origin
-
-
 def loaded_modules() -> Iterator[Any]:
     """Yields those of the user's."""
     for name, module in sys.modules.copy().items():
         spec: Any = vars(module).get("__spec__") if type(module) is types.ModuleType and _modules.may_be_users(name) else None
-        if _is_users_source(spec) and spec.name == name == vars(module).get("__name__"):
+        if _modules.is_users_source(spec) and spec.name == name == vars(module).get("__name__"):
             yield module
 
 
@@ -182,7 +148,7 @@ def is_being_imported(module: Any) -> bool:
     return bool(getattr(module.__spec__, "_initializing", False))
 
 
-def _watch_end_of_import(module: Any, around: Around) -> None:
+def _watch_end_of_import(module: Any, around: _modules.Around) -> None:
     """Python marks the end of a running import only in the module's spec."""
     kind = type(module.__spec__)
 
@@ -196,8 +162,8 @@ def _watch_end_of_import(module: Any, around: Around) -> None:
     module.__spec__.__class__ = type(kind.__name__, (kind,), {"__setattr__": set_attribute})
 
 
-def watch_imports(around: Around) -> None:
+def watch_imports(around: _modules.Around) -> None:
     """Also covers the modules that are importing covey at this moment."""
-    sys.meta_path.insert(0, _Finder(around))
+    _modules.around_imports[""] = around
     for module in filter(is_being_imported, loaded_modules()):
         _watch_end_of_import(module, around)

@@ -9,10 +9,11 @@ import pickle
 import sys
 import threading
 import types
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from typing import Any, NamedTuple
 
 from . import _caches, _contents, _draws, _merging, _module_baselines, _modules, _names, _native, _pickling, _registries
+from ._kept import Stale
 from ._merging import MISSING
 from ._module_baselines import SMALL_BYTES, UNKNOWN, Known, Namespace, Variable
 from ._protocol import ATOMS
@@ -34,10 +35,6 @@ class State(NamedTuple):
     def only_certain(self) -> "State":
         """For a process whose imports are meant to find other things, such as its own rank, folders and secrets."""
         return self._replace(values={key: each for key, each in self.values.items() if each.is_certain})
-
-
-class Outdated(Exception):
-    """Tasks have changed an object of a module in place, so only a new process has the script's values."""
 
 
 class _Watch(NamedTuple):
@@ -81,7 +78,7 @@ def _track(module: Any, is_late: bool) -> list[Namespace]:
                 del table[key]
         _pickling.replaced.difference_update([each for each in _pickling.replaced if each[0] == name])
         _namespaces.update({(name, each.prefix): each for each in found})
-        _registries.are_subclasses_listed |= any(each.lists_subclasses() for each in found)
+        _registries.are_subclasses_listed |= any("__subclasses__" in _names.used_by(each.value) for each in found[0].known.values())
         if not _module_baselines.in_worker and any(key[0] == name for key in state.values):
             state = state._replace(values={key: each for key, each in state.values.items() if key[0] != name})
         _watch = None
@@ -298,45 +295,42 @@ def _around_import(module: Any) -> Iterator[None]:
         _show(running[-1] if running else None)
 
 
-def _clear_caches_using(namespace: Namespace, names: set[str]) -> None:
-    """A cached function that has set a variable must run again when that starts from the script's value."""
-    values = {name: each.value for name, each in namespace.known.items()}
-    functions = {name: each.__wrapped__ if _caches.is_cache(each) else each for name, each in values.items()}
-    uses = {name: _names.all_names(each.__code__) for name, each in functions.items() if type(each) is types.FunctionType}
-    while more := {name for name, used in uses.items() if not used.isdisjoint(names)} - names:
+def _reset_caches_using(names: set[str]) -> None:
+    """A cached function runs again if it names one of these variables, also through other functions and classes."""
+    script = list(vars(sys.modules["__main__"]).items())
+    members = [(prefix, *each) for (_, prefix), namespace in list(_namespaces.items()) for each in list(namespace.entries.items())]
+    uses = [(name, _names.used_by(value)) for name, value in [*script, *(each[1:] for each in members if not each[0])]]
+    while more := {name for name, used in uses if not used.isdisjoint(names)} - names:
         names |= more
-    for name in filter(lambda each: _caches.is_cache(values.get(each)), names):
-        _caches.fill(values[name], [])
-        _applied.pop((namespace.module, namespace.prefix, name), None)
+    for *_, value in [*script, *members]:
+        if _caches.is_cache(value) and not _names.used_by(value).isdisjoint(names):
+            _caches.receive(value)
 
 
-def start_again(is_thorough: bool) -> None:
-    """Gives the variables that tasks have assigned their earlier values. Raises Outdated."""
+def start_again(is_thorough: bool, changed: Collection[Variable] = ()) -> None:
+    """Gives the variables that tasks have assigned their earlier values. The script has `changed` others. Raises Stale."""
     found = _differences(is_thorough)
     before = {variable: _namespaces[variable[:2]].known.get(variable[2], UNKNOWN).value for variable in found}
     if any(now.value is before[variable] for variable, now in found.items()):
-        raise Outdated
+        raise Stale  # tasks have changed an object in place
     for variable, value in before.items():
         _namespaces[variable[:2]].assign(variable[2], value)
-    for module in {variable[0] for variable in found}:
-        for key, namespace in _namespaces.items():
-            if key[0] == module:
-                _clear_caches_using(namespace, {name for each, _, name in found if each == module})
+    if names := {name for _, _, name in (*found, *changed)}:
+        _reset_caches_using(names)
     _show(None)
 
 
-def differs(theirs: State) -> bool:
-    """Returns whether a module that this process has imported has other values there."""
-    changed = {key for key, _ in theirs.values.items() ^ _adopted.values.items()} if theirs is not _adopted else ()
-    return any(key[:2] in _namespaces for key in changed)
+def changes_in(theirs: State) -> set[Variable]:
+    """Returns the variables of this process's modules that have other values there."""
+    return {key for key, _ in theirs.values.items() ^ _adopted.values.items() if key[:2] in _namespaces}
 
 
 def adopt(theirs: State, may_restart: bool = False) -> None:
-    """With `may_restart`, it raises Outdated if a call is older than a change that this process has taken."""
+    """With `may_restart`, it raises Stale if a call is older than a change that this process has taken."""
     global _adopted, state
     _track_others()
     if may_restart and any(each.is_certain and key not in theirs.values for key, each in _applied.items()):
-        raise Outdated
+        raise Stale
     _adopted = state = theirs
     _show(None)
 

@@ -4,17 +4,22 @@ Pickles refer to imported functions and classes by name. So the caller sends a f
 those that it has loaded too.
 """
 
+import contextlib
+import functools
 import importlib
 import importlib.util
 import os
 import sys
 import threading
 import time
+from collections.abc import Callable
 from typing import Any
 
 # The caller's own folders in sys.path, and its fingerprints by module.
 Listing = tuple[list[str], dict[str, str]]
+Around = Callable[[Any], contextlib.AbstractContextManager[None]]  # takes a module, and encloses the run of its code
 
+around_imports: dict[str, Around] = {}  # by the module's name; "" stands for the user's modules
 _EDITED = "edited after its import"
 _NEVER_USERS = __package__, "cloudpickle", "__main__", "__mp_main__", "sitecustomize", "usercustomize"
 _started = time.time()
@@ -26,7 +31,6 @@ _count = 0
 _generation = 0
 _fingerprints: dict[str, str] = {}
 _paths: list[str] = []
-_auto_reloads: "_AutoReloads | None" = None
 
 
 class Mismatch(Exception):
@@ -37,49 +41,43 @@ class Outdated(Mismatch):
     """This process has imported a module before the caller has loaded a newer version of the same file."""
 
 
-class _ImportWatcher:
-    """Finds nothing, and notes each import and reload."""
+def _execute(loader: Any, around: Around, module: Any) -> None:
+    del loader.exec_module
+    with around(module):
+        loader.exec_module(module)
 
-    @staticmethod
-    def find_spec(name: str, path: Any = None, target: Any = None) -> None:
+
+class _ImportWatcher:
+    """Notes each import and reload, and adds `around_imports` to what the other finders find."""
+
+    @classmethod
+    def find_spec(cls, name: str, path: Any = None, target: Any = None) -> Any:
         if name not in sys.modules or target is not None:
             _imported_at[name] = time.time()
             _changed.add(name)
+        if name not in around_imports and not may_be_users(name):
+            return None
+        later: list[Any] = sys.meta_path[sys.meta_path.index(cls) + 1 :]
+        spec = next(filter(None, (each.find_spec(name, path, target) for each in later if hasattr(each, "find_spec"))), None)
+        around = around_imports.get("" if name not in around_imports and is_users_source(spec) else name)
+        if around and spec is not None and getattr(spec.loader, "name", None) == name:  # the loader serves only this module
+            spec.loader.exec_module = functools.partial(_execute, spec.loader, around)
+        return spec
 
 
-class _AutoReloads:
+def _note_auto_reloads(shell: Any) -> None:
     """IPython's %autoreload patches modules in place, which no import shows."""
+    if _before_cell not in shell.events.callbacks["pre_run_cell"]:
+        shell.events.register("pre_run_cell", _before_cell)
+    reloader: Any = getattr(shell.magics_manager.registry.get("AutoreloadMagics"), "_reloader", None)
+    for name, modified in dict(getattr(reloader, "modules_mtimes", {})).items():
+        if modified > _imported_at.get(name, _started) and getattr(sys.modules.get(name), "__file__", None) not in reloader.failed:
+            _imported_at[name] = modified
+            _changed.add(name)
 
-    def __init__(self, shell: Any) -> None:
-        self._shell = shell
-        self._times: dict[str, float] = {}
-        self._is_due = False
-        shell.events.register("pre_run_cell", self._before_cell)
-        shell.events.register("post_run_cell", self._after_cell)
-        self._look()
 
-    def _before_cell(self, info: Any = None) -> None:
-        self._is_due = True  # the extension's own callback may come later
-        _changed.add(__name__)
-
-    def _after_cell(self, result: Any = None) -> None:
-        self._look()
-
-    def look_if_due(self) -> None:
-        if self._is_due:
-            self._look()
-
-    def _look(self) -> None:
-        self._is_due = False
-        reloader = getattr(self._shell.magics_manager.registry.get("AutoreloadMagics"), "_reloader", None)
-        times = dict(getattr(reloader, "modules_mtimes", {}))
-        for name, modified in times.items() - self._times.items():
-            origin = getattr(sys.modules.get(name), "__file__", None)
-            is_new = name in self._times or modified > _imported_at.get(name, float("inf")) and getattr(reloader, "enabled", False)
-            if is_new and origin not in getattr(reloader, "failed", ()):
-                _imported_at[name] = max(modified, time.time())
-                _changed.add(name)
-        self._times = times
+def _before_cell(info: Any = None) -> None:
+    _changed.add(__name__)  # so that the cell's first call looks again
 
 
 def _hash_file(path: str) -> str:
@@ -100,6 +98,11 @@ def _installed_version(name: str, origin: str, attributes: dict[str, Any]) -> st
 def may_be_users(name: str) -> bool:
     package = name.partition(".")[0]
     return package not in sys.stdlib_module_names and package not in _NEVER_USERS
+
+
+def is_users_source(spec: Any) -> bool:
+    origin = getattr(spec, "origin", None)
+    return isinstance(origin, str) and origin.endswith(".py") and "-packages/" not in origin
 
 
 def is_users(name: str) -> bool:
@@ -137,14 +140,12 @@ def _own_paths() -> list[str]:
 
 def generation() -> int:
     """Returns a number that changes with the listing."""
-    global _auto_reloads, _count, _generation, _paths
+    global _count, _generation, _paths
     if not _changed and len(sys.modules) == _count:
         return _generation
     with _lock:
-        if _auto_reloads is not None:
-            _auto_reloads.look_if_due()
-        elif (shell := getattr(sys.modules.get("IPython"), "get_ipython", lambda: None)()) is not None:
-            _auto_reloads = _AutoReloads(shell)
+        if (shell := getattr(sys.modules.get("IPython"), "get_ipython", lambda: None)()) is not None:
+            _note_auto_reloads(shell)
         names = set(sys.modules.copy())
         before = dict(_fingerprints), _paths
         for name in (names ^ _seen) | {_changed.pop() for _ in range(len(_changed))}:

@@ -6,6 +6,9 @@ import inspect
 import re
 import types
 from collections.abc import Iterator
+from typing import Any
+
+from . import _caches
 
 _LOOKUPS = frozenset({"eval", "evaluate", "exec", "f_globals", "globals", "query"})
 _LOADS = frozenset({"LOAD_GLOBAL", "LOAD_NAME", "LOAD_FROM_DICT_OR_GLOBALS", "STORE_GLOBAL", "DELETE_GLOBAL"})
@@ -39,17 +42,21 @@ def global_names(code: types.CodeType) -> tuple[str, ...]:
 
 
 @functools.lru_cache(maxsize=4096)
-def names_in_queries(code: types.CodeType) -> tuple[str, ...] | None:
-    """Returns None unless the code may look names up at run time. Its texts then name variables as pandas does, with `@`."""
+def sent_names(code: types.CodeType) -> tuple[str, ...]:
+    """Returns its globals, and those that its texts name as pandas does, with `@`, if it may look names up at run time."""
     if _LOOKUPS.isdisjoint(all_names(code)):
-        return None
+        return global_names(code)
     codes = list(with_inner_code(code))
     names = {name for each in codes for text in each.co_consts if type(text) is str for name in re.findall(r"(?<!\w)@(\w+)", text)}
-    return tuple(sorted(names.difference(*((*each.co_varnames, *each.co_cellvars, *each.co_freevars) for each in codes))))
+    own = {name for each in codes for name in (*each.co_varnames, *each.co_cellvars, *each.co_freevars)}
+    return *global_names(code), *sorted(names - own)
 
 
-def sent_names(code: types.CodeType) -> tuple[str, ...]:
-    return global_names(code) + (names_in_queries(code) or ())
+def used_by(value: Any) -> frozenset[str]:
+    """Returns all names in a function, a cached one, or the methods of a class."""
+    members = list(vars(value).values()) if issubclass(type(value), type) else [value]
+    functions = [each.__wrapped__ if type(each) in (classmethod, staticmethod) or _caches.is_cache(each) else each for each in members]
+    return frozenset().union(*(all_names(each.__code__) for each in functions if type(each) is types.FunctionType))
 
 
 def lists_subclasses(code: types.CodeType) -> bool:

@@ -19,7 +19,8 @@ import threading
 from collections.abc import Iterator
 from typing import Any, NamedTuple
 
-from . import _mapped, _native, _proxy
+from . import _native, _proxy
+from ._mapped import Identity, identity_of
 from ._protocol import FILE_PART
 
 _CLOSE_WRITE, _MOVED_FROM, _MOVED_TO, _CREATE, _DELETE, _OVERFLOW, _IS_FOLDER = 0x8, 0x40, 0x80, 0x100, 0x200, 0x4000, 0x40000000
@@ -32,21 +33,13 @@ Stamp = tuple[int, int, int]  # a file's inode, size and time
 
 
 class Part(NamedTuple):
-    origin: str  # the copy of the folder
+    origin: Identity | None  # the copy of the folder
     sender: int
     path: str
     offset: int
     data: bytes | None  # None: the file is deleted; empty: it is complete
     mode: int = 0
     may_replace: bool = False  # the script's file from before the workers' start: the copy had it too, or the call has emptied it
-
-
-def identity_of(path: str) -> str:
-    """Returns a text that is equal for the processes that have the very same file or folder."""
-    with contextlib.suppress(OSError):
-        about = os.stat(path)
-        return f"{_mapped._host().strip()} {about.st_dev} {about.st_ino}"
-    return ""
 
 
 def stamp_of(path: str) -> Stamp | None:
@@ -84,9 +77,9 @@ class Outbox:
         self.is_used = False  # these two: in an interpreter
         self.opened: dict[str, bool] = {}  # and whether it was emptied
 
-    def use_for(self, script_folder: str) -> None:
+    def use_for(self, script_folder: Identity | None) -> None:
         """In an interpreter, before its calls. It takes the identity of the script's folder."""
-        if not self.is_used and script_folder not in ("", self._identity):
+        if not self.is_used and script_folder not in (None, self._identity):
             self.is_used = True
             _proxy.request("deliver_files", {})
             if not self._is_copy:

@@ -2,22 +2,21 @@
 
 import collections
 import concurrent.futures
-import importlib.util
 import pickle
-import sys
 import time
 import warnings
 from collections.abc import Generator, Iterable, Sequence
 from typing import Any, Generic, TypeVar, overload
 
 from . import _classes, _draws, _kept, _layout, _native, _pickling, _session, _tensors
-from ._cancelling import cancel
-from ._future import SKIP_COUNT, Future, finish, skip_ahead
+from ._cancelling import cancelled_by_interrupt
+from ._contents import hash_of
+from ._future import Future, finish, skip_ahead
 
 T = TypeVar("T")
 
 
-class Ref(Generic[T]):
+class Ref(_pickling.Uncopied, Generic[T]):
     """Refers to a value from `put`, which lives as long as any reference in any process.
 
     As an argument of a call it arrives as the value. Inside another value it stays a reference. Awaiting it gives the value.
@@ -49,12 +48,6 @@ class Ref(Generic[T]):
     def __reduce__(self) -> tuple[Any, ...]:
         return _read_ref, ([_pickling.write_handle(each, "a covey.Ref") for each in (self._blob, *self._handles)],)
 
-    def __copy__(self) -> "Ref[T]":
-        return self
-
-    def __deepcopy__(self, memo: object) -> "Ref[T]":
-        return self
-
     def __repr__(self) -> str:
         return f"<covey.Ref of {self._blob.size} bytes>"
 
@@ -79,21 +72,15 @@ def store(session: _session.Session, parts: Sequence[tuple[int, Any]], size: int
 
 
 class _ObjectPickler(_draws.ArgumentPickler):
+    def reducer_override(self, value: Any) -> Any:
+        return _tensors.reduce(value, self.__dict__.setdefault("storages", {})) or super().reducer_override(value)
+
     def reduce_class(self, kind: type, identity: str, empty: tuple[Any, ...], setter: _classes.SetState, state: Any) -> tuple[Any, ...]:
         handles: list[Any] = []
-        digest = hash(importlib.util.source_hash(_pickling.dump(kind, (handles, None, None))))
+        digest = hash_of(_pickling.dump(kind, (handles, None, None)))
         if handles:  # the same bytes can stand for different ones
             return super().reduce_class(kind, identity, empty, setter, state)
         return *empty, (identity, setter, state, digest), None, None, _kept.fill_stored_class
-
-
-class _SharingPickler(_ObjectPickler):
-    def __init__(self, *args: Any, **options: Any) -> None:
-        super().__init__(*args, **options)
-        self._storages: dict[Any, Any] = {}
-
-    def reducer_override(self, value: Any) -> Any:
-        return _tensors.reduce(value, self._storages) or super().reducer_override(value)
 
 
 def put(value: T, *, replicas: int = 0) -> Ref[T]:
@@ -122,8 +109,7 @@ def put(value: T, *, replicas: int = 0) -> Ref[T]:
             replicas = others
     handles: list[Any] = []
     buffers: list[pickle.PickleBuffer] = []
-    pickler = _SharingPickler if "torch" in sys.modules else _ObjectPickler
-    data = _pickling.dump(value, (handles, None, None), pickler, buffer_callback=buffers.append)
+    data = _pickling.dump(value, (handles, None, None), _ObjectPickler, buffer_callback=buffers.append)
     return Ref(store(session, *_layout.lay_out(data, buffers), replicas), handles, session)
 
 
@@ -131,13 +117,6 @@ def _has_futures(value: Any) -> bool:
     if isinstance(value, (list, tuple, set, frozenset, collections.deque)):
         return any(map(_has_futures, value))
     return isinstance(value, (Ref, concurrent.futures.Future))
-
-
-def _result_in_batch(items: list[Any], index: int) -> Any:
-    future = items[index]
-    if not future._call.is_done():
-        skip_ahead(future, items[min(index + SKIP_COUNT, len(items) - 1)])
-    return future.result()
 
 
 @overload
@@ -171,19 +150,15 @@ def get(what: Any, timeout: float | None = None) -> Any:
         raise TypeError(f"covey.get takes a Ref, a future or several of them, not {type(what).__name__}")
     items = list(what)
     try:
-        if timeout is None:
-            return [_result_in_batch(items, index) if type(each) is Future else get(each) for index, each in enumerate(items)]
-        deadline = time.monotonic() + timeout
-        return [get(each, deadline - time.monotonic()) for each in items]
-    except KeyboardInterrupt:
-        cancel(each for each in items if isinstance(each, Future))
-        raise
+        with cancelled_by_interrupt(items):
+            if timeout is None:
+                return [skip_ahead(items, index).result() if type(each) is Future else get(each) for index, each in enumerate(items)]
+            deadline = time.monotonic() + timeout
+            return [get(each, deadline - time.monotonic()) for each in items]
     except concurrent.futures.TimeoutError:
         raise
     except BaseException:
         for each in items:
             if isinstance(each, Future):
                 each._call.dismiss_failure()  # the one that is raised stands for them
-            elif isinstance(each, concurrent.futures.Future) and each.done():
-                each.cancel()  # which does the same for a call that could not be sent
         raise

@@ -9,10 +9,10 @@ from typing import Any
 
 from . import _module_baselines
 from ._exceptions import Error
-from ._new_files import identity_of
+from ._mapped import Identity, identity_of
 
 script_logs: set[str] = set()  # in a worker
-_protected: set[str] = set()
+_protected: set[Identity] = set()
 
 
 def _log_of(handler: logging.Handler) -> str:
@@ -39,11 +39,11 @@ def protect_logs() -> None:
     logging.FileHandler._open = _open  # type: ignore[assignment]
 
 
-def of_modules() -> list[str]:
+def of_modules() -> list[Identity]:
     """Returns the identities of the other such files that are open in a variable of the user's modules."""
     values = [each for module in _module_baselines.loaded_modules() for each in list(vars(module).values())]
     files = [each for each in values if type(each) in (io.TextIOWrapper, io.BufferedWriter) and _is_overwriting(each)]
-    return sorted({*(identity_of(each.name) for each in files), *_protected})
+    return sorted({*filter(None, (identity_of(each.name) for each in files)), *_protected})
 
 
 def _is_overwriting(file: Any) -> bool:
@@ -58,7 +58,7 @@ def _refuse_to_empty(event: str, args: tuple[Any, ...]) -> None:
         raise Error(f"a worker would empty {args[0]}, which a module of the script has open; open it with the mode 'a'", "bad_argument")
 
 
-def protect(theirs: list[str]) -> None:
+def protect(theirs: list[Identity]) -> None:
     """Takes a caller's `of_modules`."""
     if theirs and not _protected:
         sys.addaudithook(_refuse_to_empty)

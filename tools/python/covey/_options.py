@@ -66,12 +66,10 @@ class Options:
         for name, kind in (("name", str), ("shared", bool), ("idempotent", bool)):
             if not isinstance(given.get(name) or kind(), kind):
                 raise TypeError(f"{name} must be a {kind.__name__}, not {given[name]!r}")
-        needs = {
-            "cores": _number(given, "cores", float),
-            "gpus": _number(given, "gpus", float),
-            "memory_mib": _number(given, "memory_mib", int),
-            "resources": _counts(given.get("resources")),
-        }
+        numbers = {name: _number(given, name, float) for name in ("cores", "gpus", "timeout", "time_limit")}
+        numbers |= {name: _number(given, name, int) for name in ("memory_mib", "max_calls", "restarts", "returns", "max_concurrency")}
+        needs: dict[str, Any] = {name: numbers[name] for name in ("cores", "gpus", "memory_mib")}
+        needs["resources"] = _counts(given.get("resources"))
         slot = Slot(0, 0) if given.get("within") is None else given["within"]
         if not isinstance(slot, Slot):
             raise TypeError(f"within must be a slot of a reservation, as in reservation[0], not {slot!r}")
@@ -79,15 +77,16 @@ class Options:
             raise ValueError("an actor within a slot cannot have a name or restarts, or be shared")
         if given.get("shared") and (needs["gpus"] or needs["cores"] > 1):
             raise ValueError("an actor with gpus or several cores needs a process of its own; leave out shared")
-        self.max_concurrency: int = _number(given, "max_concurrency", int)
-        self.returns: int = _number(given, "returns", int)
+        self.max_concurrency: int = numbers["max_concurrency"]
+        self.returns: int = numbers["returns"]
         if given.get("returns") is not None and not 2 <= self.returns <= _MAX_RETURNS:
             raise ValueError(f"returns must be from 2 to {_MAX_RETURNS}, or None for one result")
         self.held = ",".join(value if name == "resources" else f"{name}={value:.10g}" for name, value in needs.items() if value)
         needed = ", ".join(value if name == "resources" else f"{name}={value:g}" for name, value in needs.items() if value)
         is_for_method = allowed in (FOR_METHODS, FOR_ACTORS)
         self.native = _native.Options(
-            needs
+            numbers
+            | needs
             | {
                 "where": _pairs(given.get("where")),
                 "title": title,
@@ -98,16 +97,11 @@ class Options:
                 if allowed == FOR_GENERATORS and not self.returns
                 else _number(given, "retries", int, 1 if is_for_method else 3),
                 "idempotent": int(bool(given.get("idempotent"))),
-                "returns": self.returns,
                 "slot_peer": slot.peer,
                 "slot_number": slot.number,
                 "held": self.held,
-                "timeout": _number(given, "timeout", float),
-                "time_limit": _number(given, "time_limit", float),
                 "holder": holder,
-                "max_calls": _number(given, "max_calls", int),
                 "name": given.get("name") or "",
-                "restarts": _number(given, "restarts", int),
                 "shared": int(bool(given.get("shared"))),
                 "may_share": int(given.get("shared") is None and not slot.number and not needs["gpus"] and needs["cores"] <= 1),
             }

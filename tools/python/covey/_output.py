@@ -10,15 +10,11 @@ from ._protocol import PRINTED, STDERR, STDOUT
 _MAX_UNSENT = 8192
 
 
-def _send(job: _channel.Job, number: int) -> None:
-    if job.unsent and (text := job.unsent.pop(number, "")) and _channel.channel is not None:
-        _channel.channel.send(job, PRINTED, text.encode(errors="backslashreplace"), number)
-
-
-def flush(job: _channel.Job) -> None:
-    """Sends its unfinished lines."""
-    _send(job, STDOUT)
-    _send(job, STDERR)
+def flush(job: _channel.Job, *numbers: int) -> None:
+    """Sends its unfinished lines for these files, by default for both."""
+    for number in numbers or (STDOUT, STDERR):
+        if job.unsent and (text := job.unsent.pop(number, "")) and _channel.channel is not None:
+            _channel.channel.send(job, PRINTED, text.encode(errors="backslashreplace"), number)
 
 
 class _Forwarder(io.TextIOBase):
@@ -35,12 +31,12 @@ class _Forwarder(io.TextIOBase):
             job.unsent = {}
         line = job.unsent[self._number] = job.unsent.get(self._number, "") + text
         if "\n" in text or "\r" in text or len(line) > _MAX_UNSENT:
-            _send(job, self._number)
+            flush(job, self._number)
         return len(text)
 
     def flush(self) -> None:
         if (job := _channel.printing_job()) is not None:
-            _send(job, self._number)
+            flush(job, self._number)
         self._original.flush()
 
     def fileno(self) -> int:

@@ -14,13 +14,22 @@ from typing import Any
 
 import cloudpickle
 
-from . import _annotations, _caches, _channel, _classes, _layout, _mapped, _names, _native, _reducers, _tensors
+from . import _caches, _channel, _classes, _layout, _mapped, _names, _native, _reducers, _tensors
+from ._exceptions import Error
 from ._protocol import ATOMS, Payload
 
 PROTOCOL = 5
 # The handles in a pickle, the results that a call needs, and the objects that are fetched before it starts. Code lacks the second, and a
 # value that is no call lacks both.
 Links = tuple[list[Any], list[Any] | None, list[Any] | None]
+# The objects of libraries that each process has for itself, by the names of their types.
+_OWN_OBJECTS = {
+    "Random": ("random", "_inst"),
+    "RandomState": ("numpy.random.mtrand", "_rand"),
+    "_MISSING_TYPE": ("dataclasses", "MISSING"),
+    "_KW_ONLY_TYPE": ("dataclasses", "KW_ONLY"),
+    "_HAS_DEFAULT_FACTORY_CLASS": ("dataclasses", "_HAS_DEFAULT_FACTORY"),
+}
 
 
 class _State(threading.local):
@@ -28,24 +37,23 @@ class _State(threading.local):
     handles: list[Any] | None = None
     inputs: list[Payload] | None = None
     reduce_array: Callable[[Any], Any] | None = None  # while the arguments of a call are pickled
-    reads_in_place = False  # while those of a task are loaded
+    reads_in_place = False  # while those of a task are loaded, which end with it and so may keep their objects in memory
 
 
-_state = _State()
-# The functions and classes that the imports of the user's modules have defined, by module, class and name, and those places by id.
+state = _State()
+# The functions, classes and sentinels that the user's modules had at their import, by module, class and name, and those places by id.
 _originals: dict[tuple[str, str, str], Any] = {}
 _places: dict[int, tuple[str, str, str]] = {}
 replaced: set[tuple[str, str]] = set()  # the modules and qualified names that the script has assigned
 
 
-class Reduced:
-    """Is pickled as a call."""
+class Uncopied:
+    """`copy` and `deepcopy` return it as it is."""
 
-    def __init__(self, *reduced: Any) -> None:
-        self._reduced = reduced
+    def __deepcopy__(self, memo: object = None) -> Any:
+        return self
 
-    def __reduce__(self) -> tuple[Any, ...]:
-        return self._reduced
+    __copy__ = __deepcopy__
 
 
 def note_original(place: tuple[str, str, str], value: Any) -> None:
@@ -120,40 +128,27 @@ def sendable(entries: list[_caches.Entry]) -> list[_caches.Entry]:
     return found
 
 
-def _reduce_cached_property(value: Any) -> Any:
-    if type(value) is not functools.cached_property:
-        return NotImplemented
-    return functools.cached_property, (value.func,), {"attrname": value.attrname}
+def _own_place(value: Any) -> tuple[str, str] | None:
+    place = _OWN_OBJECTS.get(type(value).__name__)
+    return place if place and getattr(sys.modules.get(place[0]), place[1], None) is value else None
 
 
-def is_hidden_generator(value: Any) -> tuple[str, str] | None:
-    """Returns the name of the generator behind functions such as `random.random`, if it is that. Each process has its own."""
-    places = ("random", "_inst"), ("numpy.random.mtrand", "_rand")
-    return next((each for each in places if getattr(sys.modules.get(each[0]), each[1], None) is value), None)
-
-
-def _reduce_generator(value: Any) -> Any:
-    return (look_up, place) if (place := is_hidden_generator(value)) else NotImplemented
+def is_hidden_generator(value: Any) -> bool:
+    """Returns whether it is the one behind functions such as `random.random`."""
+    return type(value).__name__.startswith("Random") and _own_place(value) is not None
 
 
 # By the name of the type, which needs no import.
 _REDUCERS: dict[str, Callable[[Any], Any]] = {
     "code": lambda code: (marshal.loads, (_marshal(code, code.co_filename),)) if type(code) is types.CodeType else NotImplemented,
     "_lru_cache_wrapper": _reduce_cache,
-    "cached_property": _reduce_cached_property,
+    "cached_property": _reducers.reduce_cached_property,
     "object": _reducers.reduce_sentinel,
-    **dict.fromkeys(("_MISSING_TYPE", "_KW_ONLY_TYPE", "_HAS_DEFAULT_FACTORY_CLASS"), _reducers.reduce_marker),
-    "ForwardRef": _annotations.reduce_reference,
+    **dict.fromkeys(_OWN_OBJECTS, lambda value: (look_up, place) if (place := _own_place(value)) else NotImplemented),
+    "ForwardRef": _reducers.reduce_reference,
     "TextIOWrapper": _reducers.reduce_text_file,
-    "Random": _reduce_generator,
-    "RandomState": _reduce_generator,
-    "TypedStorage": _tensors.reduce_storage,
-    "UntypedStorage": _tensors.reduce_storage,
+    **dict.fromkeys(("TypedStorage", "UntypedStorage"), _tensors.reduce_storage),
 }
-
-
-def _is_writing_call() -> bool:
-    return _state.writing is not None and _state.writing[2] is not None
 
 
 class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
@@ -163,7 +158,7 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
 
     def reducer_override(self, value: Any) -> Any:
         kind = type(value)
-        if id(value) in _places and _has_lost_its_name(value):
+        if id(value) in _places and (kind is object or _has_lost_its_name(value)):
             return _original, (_places[id(value)],)
         if kind is types.FunctionType:
             reduced = self._reduce_code(value)
@@ -176,26 +171,29 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
             reduced = super().reducer_override(value)
             if reduced is NotImplemented or len(reduced) == 2:
                 return reduced
-            maker, arguments, state, _, _, setter = reduced
-            state[0].pop("__slotnames__", None)  # a cache of pickle's
-            if _annotations.ARE_LAZY and "__annotations__" not in state[0] and (annotations := _annotations.computed(value)):
-                state[0]["__annotations__"] = annotations
+            maker, arguments, contents, _, _, setter = reduced
+            contents[0].pop("__slotnames__", None)  # a cache of pickle's
+            if _reducers.ARE_ANNOTATIONS_LAZY and "__annotations__" not in contents[0] and (annotations := _reducers.annotations_of(value)):
+                contents[0]["__annotations__"] = annotations
             for name in ("__annotate_func__", "__annotations_cache__"):
-                state[0].pop(name, None)
+                contents[0].pop(name, None)
             if issubclass(value, enum.Enum):
                 members = {name: each.value for name, each in value.__members__.items()}  # with aliases and composite flags
                 arguments = *arguments[:3], members, *arguments[4:]
-                state = {name: each for name, each in state[0].items() if name not in members}, state[1]
-                setter, state = _reducers.with_members(value, setter, state)
-            return self.reduce_class(value, _classes.identify(value, arguments), (_classes.make, (maker, arguments)), setter, state)
-        if _mapped.is_array(kind) and (mapped := _mapped.reduce(value, _is_writing_call())) is not None:
+                contents = {name: each for name, each in contents[0].items() if name not in members}, contents[1]
+                setter, contents = _reducers.with_members(value, setter, contents)
+            return self.reduce_class(value, _classes.identify(value, arguments), (_classes.make, (maker, arguments)), setter, contents)
+        if _mapped.is_array(kind) and (mapped := _mapped.reduce(value, bool(state.writing and state.writing[2] is not None))) is not None:
             return mapped
-        if kind.__name__ == "ndarray" and self.may_share_arrays and _state.reduce_array is not None:
-            return _state.reduce_array(value)
+        if kind.__name__ == "ndarray" and self.may_share_arrays and state.reduce_array is not None:
+            return state.reduce_array(value)
         if issubclass(kind, (BaseException, types.ModuleType)) and kind not in self.dispatch_table:
             return _reducers.reduce_exception(value) if issubclass(kind, BaseException) else _reducers.reduce_module(value)
-        if hasattr(kind, "__slots__") and kind.__dictoffset__ and _classes.is_received(kind) and kind not in self.dispatch_table:
+        if hasattr(kind, "__slots__") and kind.__dictoffset__ and kind in _classes.received and kind not in self.dispatch_table:
             return _reducers.without_slots_in_dict(value, value.__reduce_ex__(PROTOCOL))
+        if kind.__module__ in ("multiprocessing.synchronize", "multiprocessing.queues", "multiprocessing.sharedctypes"):
+            remedy = "use that of a multiprocessing.Manager(), a covey.Queue or an actor"
+            raise Error(f"multiprocessing's {kind.__name__} reaches only child processes, which workers are not; {remedy}", "bad_argument")
         reducer = _REDUCERS.get(kind.__name__)
         return NotImplemented if reducer is None else reducer(value)
 
@@ -205,7 +203,7 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
         try:
             return self._dynamic_function_reduce(function) if is_replacement else super().reducer_override(function)
         except NameError:
-            return self._dynamic_function_reduce(_annotations.with_computed(function))
+            return self._dynamic_function_reduce(_reducers.with_annotations(function))
 
     def reduce_function(self, function: types.FunctionType, reduced: tuple[Any, ...]) -> tuple[Any, ...]:
         return reduced
@@ -216,23 +214,17 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
 
 def dump_with(pickler: pickle.Pickler, value: Any, links: Links | None) -> None:
     """Adds what the value refers to to `links`, and without those raises TypeError for it."""
-    outer, _state.writing = _state.writing, links
+    outer, state.writing = state.writing, links
     try:
         pickler.dump(value)
     finally:
-        _state.writing = outer
+        state.writing = outer
 
 
 def dump(value: Any, links: Links | None, pickler: Callable[..., Any] = Pickler, **options: Any) -> bytes:
     file = io.BytesIO()
     dump_with(pickler(file, protocol=PROTOCOL, **options), value, links)
     return file.getvalue()
-
-
-def swap_array_reducer(reducer: Callable[[Any], Any] | None) -> Callable[[Any], Any] | None:
-    """Sets what this thread's picklers do with NumPy arrays, and returns what they have done."""
-    outer, _state.reduce_array = _state.reduce_array, reducer
-    return outer
 
 
 def dump_value(value: Any) -> Payload:
@@ -249,29 +241,20 @@ def load(
     data, handles = payload
     if handles is None and inputs is None and then is None:
         return pickle.loads(data, buffers=buffers)
-    outer = _state.handles, _state.inputs
-    _state.handles, _state.inputs = handles, inputs
+    outer = state.handles, state.inputs
+    state.handles, state.inputs = handles, inputs
     try:
         value = pickle.loads(data, buffers=buffers)
         return value if then is None else then(value)
     finally:
-        _state.handles, _state.inputs = outer
-
-
-def read_in_place(is_allowed: bool) -> None:
-    """A task's arguments may keep their objects in memory, because they end with it."""
-    _state.reads_in_place = is_allowed
+        state.handles, state.inputs = outer
 
 
 def own_copy(memory: Any, offset: int, size: int) -> Any:
     """Returns a writable copy of a part of a buffer."""
-    if _state.reads_in_place and type(memory) is _native.Memory and size:
+    if state.reads_in_place and type(memory) is _native.Memory and size:
         return memoryview(memory.copy_on_write(offset, size))  # type: ignore[arg-type]
     return bytearray(memoryview(memory)[offset : offset + size])
-
-
-def is_stored(payload: Payload) -> bool:
-    return payload[0] == b"" and payload[1] is not None
 
 
 def load_result(payload: Payload) -> Any:
@@ -279,8 +262,7 @@ def load_result(payload: Payload) -> Any:
     data, handles = payload
     if handles is None and type(data) is bytes and data[0] != 0:
         return pickle.loads(data)
-    if is_stored(payload):
-        assert handles is not None
+    if data == b"" and handles is not None:
         memory, handles = handles[-1].memory(), handles[:-1] or None
     elif (data if type(data) is bytes else memoryview(data))[0] == 0:
         memory = memoryview(data)[len(_layout.ON_HEAP) :]
@@ -292,9 +274,9 @@ def load_result(payload: Payload) -> Any:
 
 def links_of_pickle(what: str) -> Links:
     """Returns those of the pickle that this thread is writing for covey."""
-    if _state.writing is None:
+    if state.writing is None:
         raise TypeError(f"{what} can be sent through covey, but not pickled otherwise")
-    return _state.writing
+    return state.writing
 
 
 def write_handle(handle: Any, what: str) -> int:
@@ -304,13 +286,13 @@ def write_handle(handle: Any, what: str) -> int:
 
 
 def read_handle(index: int) -> Any:
-    assert _state.handles is not None
-    return _state.handles[index]
+    assert state.handles is not None
+    return state.handles[index]
 
 
 def read_input(index: int) -> Any:
-    assert _state.inputs is not None
-    return note_input(load_result(_state.inputs[index]))
+    assert state.inputs is not None
+    return note_input(load_result(state.inputs[index]))
 
 
 def note_input(value: Any) -> Any:

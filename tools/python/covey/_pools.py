@@ -1,71 +1,43 @@
 """Pools of interchangeable actors."""
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Mapping
 from typing import Any, Generic, NoReturn, TypeVar
 
 from . import _code, _native, _session
-from ._actors import ActorClass, actor_class_of, check_assignment, dump_constructor, method_options
+from ._actors import ActorClass, Handle, Method, actor_class_of, dump_constructor, method_options
 from ._calls import futures_of, prepare
 from ._future import Future, finish
+from ._maps import Maps, Submit
 from ._options import Options
-from ._progress import map_in_order
-from ._waiting import as_completed
 
 T = TypeVar("T")
 _MAX_SIZE = 4096
 _DEFAULT_RETRIES = 3
 
 
-class PoolMethod:
+class PoolMethod(Method, Maps[Any]):
     """A method of a pool's class. Each call goes to a free instance."""
-
-    def __init__(self, pool: "Pool[Any]", name: str, options: Options) -> None:
-        self._pool, self._name, self._options = pool, name, options
 
     def remote(self, /, *args: Any, **kwargs: Any) -> Any:
         """Starts a call, with arguments as for a remote function, and returns its Future."""
-        return futures_of(self._start(self._options, args, kwargs), self._pool._session, self._options)
+        return futures_of(self._start(self._options, args, kwargs), self._owner._session, self._options)
 
-    def map(self, *iterables: Iterable[Any], progress: bool = False) -> list[Any]:
-        """As that of a remote function."""
-        if not iterables:
-            raise TypeError("map needs at least one iterable")
-        options = self._options_for_map()
-        return map_in_order(
-            lambda args: Future(self._start(options, args, {}), self._pool._session), iterables, self._name if progress else None
-        )
-
-    def map_futures(self, *iterables: Iterable[Any]) -> list[Future[Any]]:
-        """As that of a remote function."""
-        if not iterables:
-            raise TypeError("map_futures needs at least one iterable")
-        options = self._options_for_map()
-        return [Future(self._start(options, args, {}), self._pool._session) for args in zip(*iterables)]
-
-    def map_as_completed(self, *iterables: Iterable[Any], in_flight: int | None = None) -> Iterator[Any]:
-        """As that of a remote function. `in_flight` is by default twice what the pool can run."""
-        options = self._options_for_map()
-        limit = 2 * self._pool._capacity if in_flight is None else in_flight
-        return as_completed(lambda args: Future(self._start(options, args, {}), self._pool._session), iterables, limit)
-
-    def options(self, **options: float | None) -> "PoolMethod":
-        """Returns the same method with `timeout`, `time_limit`, `retries` or `returns`; see `covey.remote`."""
-        return PoolMethod(self._pool, self._name, self._options.updated(options))
-
-    def _options_for_map(self) -> Options:
+    def _begin_map(self) -> tuple[Submit[Any], str]:
         _code.refresh(is_thorough=True)
-        return self._options.for_map()
+        options = self._options.for_map()
+        return lambda args: Future(self._start(options, args, {}), self._owner._session), self._name
+
+    def _in_flight(self) -> int:
+        return 2 * int(self._owner._capacity)
 
     def _start(self, options: Options, args: tuple[Any, ...], kwargs: dict[str, Any]) -> _native.Call:
-        pool, session = self._pool, self._pool._session
+        pool: Pool[Any] = self._owner
+        session = pool._session
         target = pool._native, pool._description.is_concurrent, *prepare(session, self._name, args, kwargs)
         return session.native.call_method(options.native, session.actor_calls, *target, True)
 
-    def __call__(self, *args: Any, **kwargs: Any) -> None:
-        raise TypeError(f"call a method of a pool with {self._name}.remote(...)")
 
-
-class Pool(Generic[T]):
+class Pool(Handle[PoolMethod], Generic[T]):
     """Instances of a class that share its calls. It replaces one whose process or host is lost, and repeats that call, with a warning.
 
     Its attributes are the methods, with `remote` and the maps of a function. Its length is the number of instances that are ready. It
@@ -102,21 +74,11 @@ class Pool(Generic[T]):
         self._native = session.native.spawn_pool(remote._options.native, least, most, concurrency, self._description.identity, data, links)
         session.pools.add(self)
 
-    def __setattr__(self, name: str, value: Any) -> None:
-        if not name.startswith("_"):
-            check_assignment(self._description, name)
-        super().__setattr__(name, value)
-
-    def __getattr__(self, name: str) -> PoolMethod:
-        if (name.startswith("_") and name != "__call__") or name not in self._description.methods:
-            raise AttributeError(f"the pool's class has no method {name!r}")
+    def _method(self, name: str) -> PoolMethod:
         if self._description.methods[name]:
             raise TypeError(f"{name} is a generator, which a pool cannot run; return a list, or use an actor")
         retries = self._description.retries
         return PoolMethod(self, name, method_options(self._description.title, name, _DEFAULT_RETRIES if retries is None else retries))
-
-    def __dir__(self) -> list[str]:
-        return list(self._description.methods)
 
     def __len__(self) -> int:
         return self._native.ready_instances()
@@ -125,26 +87,14 @@ class Pool(Generic[T]):
         return True
 
     def _stop(self) -> None:
-        call = self._session.native.stop_pool(self._native)
-        call.wait(None, True)
-        finish(call, self._session)
-
-    def __enter__(self) -> "Pool[T]":
-        return self
-
-    def __exit__(self, kind: type[BaseException] | None, *rest: object) -> None:
-        if kind is None:
-            self._stop()
-        elif not self._session.is_closed:
-            self._kill()
+        finish(self._session.native.stop_pool(self._native), self._session, frees_worker=True)
 
     def _kill(self) -> None:
+        if self._session.is_closed:
+            return
         self._session.native.interrupt_calls(self._native)
         finish(self._session.native.kill_everywhere(self._description.identity), self._session)
         self._stop()
 
     def __reduce__(self) -> NoReturn:
         raise TypeError("a covey.Pool belongs to the process that has made it, and cannot be sent; pass its futures instead")
-
-    def __repr__(self) -> str:
-        return f"<covey pool of {self._description.title}>"

@@ -3,17 +3,13 @@
 import os
 from typing import Any
 
-from . import _native, _session
+from . import _native, _pickling, _session
 from ._exceptions import CppError
 from ._future import Future
 from ._options import FOR_CPP, Options
 from ._protocol import CPP_CALL_EXPORT, CPP_RETURNED
 
 _DEFAULT = Options({}, FOR_CPP, "a C++ function")
-
-
-def _same(value: Any) -> Any:
-    return value
 
 
 class _CppFuture(Future[Any]):
@@ -26,7 +22,7 @@ class _CppFuture(Future[Any]):
         raise TypeError(text) if type_name == "TypeError" else CppError(text, type_name)
 
     def __reduce__(self) -> tuple[Any, ...]:
-        return _same, (self.result(),)
+        return _pickling.note_input, (self.result(),)
 
 
 class CppFunction:

@@ -1,6 +1,8 @@
 """Lets an interpreter use the worker's peer: each object of `_native` that it gets stands for one that _bridge.py keeps."""
 
 import collections
+import contextlib
+import functools
 import io
 import os
 import pickle
@@ -8,7 +10,7 @@ import select
 import socket
 import struct
 import threading
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Any
 
 from . import _channel, _native
@@ -18,11 +20,9 @@ from ._protocol import CANCELLED
 NUMBER = struct.Struct("=Q")
 # A segment's descriptor in the worker, its inode and its size; and an object's offset in it.
 Location = tuple[int, int, int, int]
-_MAX_SEGMENTS = 16
 _MAX_IDLE_CONNECTIONS = 4
 
 released: collections.deque[int] = collections.deque()  # the next request tells the worker
-_segments: dict[int, _native.Memory] = {}  # by inode
 
 
 def send_message(connection: socket.socket, data: bytes | memoryview) -> None:
@@ -33,18 +33,8 @@ def send_message(connection: socket.socket, data: bytes | memoryview) -> None:
         connection.sendall(NUMBER.pack(len(data)) + data)
 
 
-def _receive(connection: socket.socket, size: int) -> bytes:
-    pieces = []
-    while size:
-        pieces.append(connection.recv(size, socket.MSG_WAITALL))
-        if not pieces[-1]:
-            raise ConnectionError("the other process has ended")
-        size -= len(pieces[-1])
-    return b"".join(pieces)
-
-
 def receive_message(connection: socket.socket) -> io.BytesIO:
-    return io.BytesIO(_receive(connection, NUMBER.unpack(_receive(connection, NUMBER.size))[0]))
+    return io.BytesIO(_channel.receive(connection, NUMBER.unpack(_channel.receive(connection, NUMBER.size))[0]))
 
 
 class _Worker:
@@ -79,7 +69,7 @@ def _take_connection() -> socket.socket:
             return _open()
 
 
-def _is_closed(connection: socket.socket) -> bool:
+def is_closed(connection: socket.socket) -> bool:
     hangup = select.poll()
     hangup.register(connection, select.POLLRDHUP)
     return bool(hangup.poll(0))
@@ -88,22 +78,30 @@ def _is_closed(connection: socket.socket) -> bool:
 def _is_out_of_descriptors() -> bool:
     """A worker that is alive drops a connection only if it cannot take its descriptor. It may have dropped the anchor too."""
     with _Worker.lock:
-        if _Worker.anchor is not None and _is_closed(_Worker.anchor):
+        if _Worker.anchor is not None and is_closed(_Worker.anchor):
             _Worker.anchor = None
-    return not _is_closed(_Worker.connector)
+    return not is_closed(_Worker.connector)
 
 
-class _Pickler(pickle.Pickler):
-    def persistent_id(self, value: Any) -> Any:
-        if isinstance(value, _Proxy):
-            return value._number
-        return tuple(value.given.items()) if type(value) is _native.Options else None
+class Pickler(pickle.Pickler):
+    """Leaves out the objects for which `refer` returns something, and copies the runtime's memory."""
+
+    def __init__(self, file: io.BytesIO, refer: Callable[[Any], Any], **options: Any) -> None:
+        super().__init__(file, 5, **options)
+        self.persistent_id = refer  # type: ignore[assignment]
+
+    def reducer_override(self, value: Any) -> Any:
+        return (bytes, (pickle.PickleBuffer(value),)) if type(value) is _native.Memory else NotImplemented  # type: ignore[arg-type]
 
 
-class _Unpickler(pickle.Unpickler):
-    def persistent_load(self, identity: Any) -> Any:
-        kind, *parts = identity
-        return _KINDS.get(kind, _Proxy)(*parts)
+class Unpickler(pickle.Unpickler):
+    def __init__(self, file: io.BytesIO, resolve: Callable[[Any], Any], **options: Any) -> None:
+        super().__init__(file, **options)
+        self.persistent_load = resolve  # type: ignore[assignment]
+
+
+def _refer(value: Any) -> Any:
+    return value._number if isinstance(value, _Proxy) else tuple(value.given.items()) if type(value) is _native.Options else None
 
 
 def request(operation: str, *args: Any, buffers: Sequence[Any] = ()) -> Any:
@@ -111,19 +109,17 @@ def request(operation: str, *args: Any, buffers: Sequence[Any] = ()) -> Any:
     _native.refuse_if_forked()
     job = _channel.job_of_thread()
     file, dropped = io.BytesIO(), []
-    _Pickler(file, pickle.HIGHEST_PROTOCOL).dump((operation, args))
+    Pickler(file, _refer).dump((operation, args))
     connection = _take_connection()
-    try:
+    with contextlib.suppress(IndexError):  # another thread was faster
         while released:
             dropped.append(released.pop())
-    except IndexError:  # another thread was faster
-        pass
     pickle.dump((job and job.number, job is _channel.current.get(), dropped), file)
     try:
         send_message(connection, file.getbuffer())
         for each in buffers:
             connection.sendall(each)
-        has_raised, value = _Unpickler(receive_message(connection)).load()
+        has_raised, value = Unpickler(receive_message(connection), lambda each: _KINDS.get(each[0], _Proxy)(*each[1:])).load()
     except BaseException as failure:
         connection.close()  # an interruption leaves an answer behind
         if isinstance(failure, ConnectionError) and _is_out_of_descriptors():
@@ -141,6 +137,11 @@ def request(operation: str, *args: Any, buffers: Sequence[Any] = ()) -> Any:
     return value
 
 
+def ask_job(method: str, *args: Any) -> Any:
+    """Calls a method of the worker's `_native.Job`. Returns None if this thread has none."""
+    return request("ask_job", method, *args)
+
+
 class _Proxy:
     """Its methods are those of the worker's object, and do not wait."""
 
@@ -150,7 +151,7 @@ class _Proxy:
     def __getattr__(self, name: str) -> Any:
         if name.startswith("_"):
             raise AttributeError(name)
-        return lambda *args: request("invoke", self, name, args)
+        return request("attribute", self, name) if name in ("creation", "whole") else lambda *args: request("invoke", self, name, args)
 
     def __del__(self, release: Any = released.append) -> None:
         release(self._number)
@@ -186,43 +187,26 @@ class _Group(_Proxy):
         return bool(request("wait", self, seconds))
 
 
-class _Code(_Proxy):
+class Code(_Proxy):
     def __init__(self, number: int, key: int) -> None:
         super().__init__(number)
         self.key = key
 
 
-class _Actor(_Proxy):
-    @property
-    def creation(self) -> Any:
-        return request("attribute", self, "creation")
-
-
 class _Items(_Proxy):
-    @property
-    def whole(self) -> Any:
-        return request("attribute", self, "whole")
-
     def close(self) -> None:
         if not _native.is_forked():
             request("invoke", self, "close", ())
 
 
+@functools.lru_cache(maxsize=16)
 def _map_segment(descriptor: int, inode: int, size: int) -> _native.Memory | None:
-    segment = _segments.pop(inode, None)
-    if segment is None:
-        try:
-            file = os.open(f"/proc/{_Worker.pid}/fd/{descriptor}", os.O_RDONLY | os.O_CLOEXEC)
-        except OSError:
-            return None
-        if os.fstat(file).st_ino != inode:
-            os.close(file)
-            return None
-        segment = _native.map_segment(file, size)
-    _segments[inode] = segment
-    for oldest in list(_segments)[:-_MAX_SEGMENTS]:
-        _segments.pop(oldest, None)
-    return segment
+    with contextlib.suppress(OSError):
+        file = os.open(f"/proc/{_Worker.pid}/fd/{descriptor}", os.O_RDONLY | os.O_CLOEXEC)
+        if os.fstat(file).st_ino == inode:
+            return _native.map_segment(file, size)
+        os.close(file)
+    return None
 
 
 class _Blob(_Proxy):
@@ -253,16 +237,4 @@ class _Session(_Proxy):
             return None
 
 
-def session() -> Any:
-    return request("session")
-
-
-_KINDS: dict[str, type[_Proxy]] = {
-    "Call": _Call,
-    "Group": _Group,
-    "Code": _Code,
-    "Actor": _Actor,
-    "Items": _Items,
-    "Blob": _Blob,
-    "Session": _Session,
-}
+_KINDS = {each.__name__.removeprefix("_"): each for each in _Proxy.__subclasses__()}

@@ -24,11 +24,11 @@ _IDLE_S = 0.25
 @contextlib.contextmanager
 def _in_state(state: int) -> Iterator[None]:
     """Tells the end of the script what the running job waits for."""
-    _proxy.request("set_state", state)
+    _proxy.ask_job("set_state", state)
     try:
         yield
     finally:
-        _proxy.request("set_state", WORKING)
+        _proxy.ask_job("set_state", WORKING)
 
 
 class _Items:
@@ -117,7 +117,7 @@ def _count(count: int) -> int:
 def _bound(future: Future[Any]) -> Future[Any]:
     """A task or method that is stopped must not stay in line."""
     if _session.is_interpreter():
-        _proxy.request("adopt", future._call)
+        _proxy.ask_job("adopt", future._call)
     return future
 
 

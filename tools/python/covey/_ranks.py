@@ -6,7 +6,7 @@ import os
 from pathlib import Path
 from typing import NamedTuple
 
-from . import _channel, _devices, _proxy, collective
+from . import _devices, _proxy, collective
 from ._actors import Description
 from ._context import Rank, parse_resources
 
@@ -17,7 +17,6 @@ class _Place(NamedTuple):
     """What a rank tells the others."""
 
     worker: str  # its GROUP_RANK
-    host: str  # an address, which several workers may have
     gpus: list[str]
 
 
@@ -35,11 +34,6 @@ def _name_interface(interface: str) -> None:
     os.environ.setdefault("GLOO_SOCKET_IFNAME", interface)
     if ":" not in interface and not _has_nccl_interface():
         os.environ.setdefault("NCCL_SOCKET_IFNAME", "=" + interface)
-
-
-def _exchange(own: _Place) -> list[_Place]:
-    parts = collective._gather_bytes("the start of the gang", json.dumps(own).encode().ljust(_PLACE_BYTES))
-    return [_Place(*json.loads(each)) for each in parts]
 
 
 def _act_as_under_torchrun(own: _Place, places: list[_Place]) -> None:
@@ -65,47 +59,24 @@ def _act_as_under_torchrun(own: _Place, places: list[_Place]) -> None:
     )
 
 
-def _warn_of_hidden_gpus(description: Description, places: list[_Place]) -> None:
-    hosts, workers = len({each.host for each in places}), len({each.worker for each in places})
-    if description.visible_gpus == "host" and hosts < workers:
-        _channel.warn(
-            f"ranks of {description.title} share a host, but are on workers that cannot use each other's GPUs, so each worker counts "
-            "as a host; start one worker for each host with all its GPUs, as in covey.init(2, gpus=8, address=...)"
-        )
-
-
-def _warn_of_mig_devices(description: Description, places: list[_Place]) -> None:
-    """Source: NVIDIA's MIG User Guide, "CUDA Device Enumeration"."""
-    seen: dict[str | int, list[str]] = {}
-    for rank, each in enumerate(places):
-        seen.setdefault(each.worker if description.visible_gpus == "host" else rank, []).extend(each.gpus)
-    if any(len(gpus) > 1 and any(gpu.startswith("MIG-") for gpu in gpus) for gpus in seen.values()):
-        _channel.warn(
-            f"a rank of {description.title} sees several GPUs, among them MIG devices; CUDA shows it only one before driver 570, and "
-            'later one for each GPU instance; use whole GPUs, or gpus=1 with visible_gpus="own"'
-        )
-
-
 def become_rank(description: Description) -> None:
     """Call it before the constructor is loaded, whose imports may start CUDA."""
-    variables = dict(each.split("=", 1) for each in _proxy.request("describe")[2])
+    variables = dict(each.split("=", 1) for each in _proxy.ask_job("describe")[2])
     if interface := variables.pop("COVEY_INTERFACE"):
         _name_interface(interface)
     gpus = parse_resources(description.held).get("gpus", 0)
-    own = _Place(variables["GROUP_RANK"], variables.pop("COVEY_HOST"), os.environ["CUDA_VISIBLE_DEVICES"].split(",") if gpus else [])
+    own = _Place(variables["GROUP_RANK"], os.environ["CUDA_VISIBLE_DEVICES"].split(",") if gpus else [])
     os.environ.pop("TORCHELASTIC_USE_AGENT_STORE", None)
     os.environ.update(variables)
     Rank.gang, Rank.number, Rank.count = description.gang, int(variables["RANK"]), int(variables["WORLD_SIZE"])
     if not gpus and description.visible_gpus != "host":
         os.environ.setdefault("ACCELERATE_USE_CPU", "true")  # otherwise Accelerate does not connect the ranks
         return
-    places = _exchange(own)
-    if not description.visible_gpus and not gpus % 1 and not any(gpu.startswith("MIG-") for each in places for gpu in each.gpus):
-        description = description._replace(visible_gpus="host")
-    if description.visible_gpus == "host":
+    data = json.dumps(own).encode().ljust(_PLACE_BYTES)
+    whole = bytes(collective._take_part("the start of the gang", [collective._ALL_GATHER, 0, 0, 0], _PLACE_BYTES, data))
+    places = [_Place(*json.loads(whole[start : start + _PLACE_BYTES])) for start in range(0, len(whole), _PLACE_BYTES)]
+    has_whole_gpus = not gpus % 1 and not any(gpu.startswith("MIG-") for each in places for gpu in each.gpus)
+    if description.visible_gpus == "host" or (not description.visible_gpus and has_whole_gpus):
         _act_as_under_torchrun(own, places)
     else:  # its GPU is number 0, so it counts as the only rank of a host
         os.environ.update(LOCAL_RANK="0", LOCAL_WORLD_SIZE="1", GROUP_RANK=str(Rank.number))
-    if gpus >= 1 and Rank.number == 0:
-        _warn_of_hidden_gpus(description, places)
-        _warn_of_mig_devices(description, places)

@@ -13,6 +13,7 @@ from typing import Any
 from ._classes import SetState
 from ._exceptions import _rebuild
 
+ARE_ANNOTATIONS_LAZY = sys.version_info >= (3, 14)  # cloudpickle drops those from classes, and fails to compute them for functions
 _MAX_SENTINELS = 1 << 14
 
 _lock = threading.RLock()
@@ -20,27 +21,7 @@ _sentinels: dict[bytes, object] = {}  # by token, in the order of their last use
 _tokens: dict[int, bytes] = {}
 
 
-@functools.lru_cache(maxsize=1)
-def _named_sentinels(module_count: int) -> dict[int, tuple[object, tuple[str, str]]]:
-    """Returns those of the user's modules, by id."""
-    found: dict[int, tuple[object, tuple[str, str]]] = {}
-    for name, module in sys.modules.copy().items():
-        if type(module) is not types.ModuleType or name.endswith("main__") or name.partition(".")[0] in sys.stdlib_module_names:
-            continue
-        if "-packages/" not in str(vars(module).get("__file__", "-packages/")):
-            for key, value in vars(module).copy().items():
-                if type(value) is object:
-                    found.setdefault(id(value), (value, (name, key)))
-    return found
-
-
-def _sentinel(token: bytes, place: tuple[str, str] | None, new: object = None) -> object:
-    if place is not None:
-        try:
-            if type(named := getattr(importlib.import_module(place[0]), place[1], None)) is object:
-                return named
-        except ImportError:
-            pass  # so no code here has another one to compare it with
+def _sentinel(token: bytes, new: object = None) -> object:
     with _lock:
         value = _sentinels[token] = _sentinels.pop(token, None) or new or object()
         _tokens[id(value)] = token
@@ -55,15 +36,12 @@ def reduce_sentinel(value: object) -> Any:
         return NotImplemented
     with _lock:
         token = _tokens.get(id(value)) or os.urandom(12)
-        _sentinel(token, None, value)
-    return _sentinel, (token, _named_sentinels(len(sys.modules)).get(id(value), (None, None))[1])
+        _sentinel(token, value)
+    return _sentinel, (token,)
 
 
-def reduce_marker(value: Any) -> Any:
-    """For `dataclasses.MISSING` and its like."""
-    module = sys.modules.get("dataclasses")
-    names = [name for name in ("MISSING", "KW_ONLY", "_HAS_DEFAULT_FACTORY") if getattr(module, name, None) is value]
-    return (getattr, (module, names[0])) if names else NotImplemented
+def reduce_cached_property(value: Any) -> Any:
+    return (type(value), (value.func,), {"attrname": value.attrname}) if type(value) is functools.cached_property else NotImplemented
 
 
 def reduce_module(module: types.ModuleType) -> Any:
@@ -93,40 +71,11 @@ def without_slots_in_dict(value: Any, reduced: Any) -> Any:
     return *reduced[:2], ({name: each for name, each in attributes.items() if name not in slots} or None, slots), *reduced[3:]
 
 
-class _TextCopy(io.TextIOWrapper):
-    """The contents of a text file, with its offsets."""
-
-    def __init__(self, name: Any, data: bytes, encoding: str, errors: str | None, newline: str | None, position: int) -> None:
-        buffer = io.BytesIO(data)
-        buffer.name = name
-        super().__init__(buffer, encoding, errors, newline)
-        self._args = name, data, encoding, errors, newline
-        self.seek(position)
-
-    def __reduce_ex__(self, protocol: Any) -> tuple[Any, ...]:
-        return _TextCopy, (*self._args, self.tell())
-
-
 def reduce_text_file(file: Any) -> Any:
-    """cloudpickle makes a StringIO, whose offsets count characters instead of bytes."""
-    if type(file) is io.TextIOWrapper and not file.closed and file.writable() and file.readable():
-        raise pickle.PicklingError("a call's writes to an open file would not reach it; pass its path instead")
-    try:
-        if type(file) is not io.TextIOWrapper or file is sys.stdin or file.writable():
-            return NotImplemented
-        name, position = file.name, file.tell()
-        try:
-            file.seek(0)
-            data = file.buffer.read()
-            file.seek(0)
-            text = file.read()
-        finally:
-            file.seek(position)
-    except (AttributeError, OSError, ValueError):  # cloudpickle gives the cause
-        return NotImplemented
-    if len(text) == len(data):
-        return NotImplemented
-    return _TextCopy, (name, data, file.encoding, file.errors, "" if "\r" in text else None, position)
+    """cloudpickle would make a StringIO, which loses writes and has other offsets."""
+    if type(file) is io.TextIOWrapper and file not in (sys.stdout, sys.stderr):
+        raise pickle.PicklingError(f"cannot send the open file {getattr(file, 'name', '')}; pass its path instead")
+    return NotImplemented
 
 
 def base_of_view(value: Any) -> Any:
@@ -164,3 +113,24 @@ def with_members(kind: Any, setter: SetState, state: Any) -> tuple[SetState, Any
     """Adds what the constructor of an enumeration has stored in its members."""
     members = {each.name: {key: value for key, value in vars(each).items() if not key[0] == key[-1] == "_"} for each in kind.__members__.values()}
     return (_fill_enum, (setter, state, members)) if any(members.values()) else (setter, state)
+
+
+def annotations_of(owner: Any) -> dict[str, Any]:
+    """A name that does not exist at run time becomes a forward reference."""
+    library = importlib.import_module("annotationlib")
+    return dict(library.get_annotations(owner, format=library.Format.FORWARDREF))
+
+
+def with_annotations(function: types.FunctionType) -> types.FunctionType:
+    """Returns a copy of the function whose annotations can be read."""
+    copy = types.FunctionType(function.__code__, function.__globals__, function.__name__, function.__defaults__, function.__closure__)
+    for name in ("__qualname__", "__module__", "__doc__", "__kwdefaults__", "__dict__"):
+        setattr(copy, name, getattr(function, name))
+    copy.__annotations__ = annotations_of(function)
+    return copy
+
+
+def reduce_reference(reference: Any) -> Any:
+    """Leaves out the namespaces that it holds."""
+    is_lazy = type(reference).__module__ == "annotationlib"
+    return (type(reference), (getattr(reference, "__resolved_str__", reference.__forward_arg__),)) if is_lazy else NotImplemented

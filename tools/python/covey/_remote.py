@@ -1,18 +1,16 @@
 """The decorator `covey.remote`."""
 
 import functools
-from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Iterator, Mapping
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterator, Mapping
 from typing import TYPE_CHECKING, Any, Generic, ParamSpec, Protocol, TypeVar, overload
 
 from . import _calls, _session
 from ._actors import ActorClass, is_generator
 from ._code import Wrapper
 from ._future import Future
+from ._maps import Maps, Submit
 from ._options import FOR_ACTORS, FOR_FUNCTIONS, FOR_GENERATORS, Options, Slot
-from ._pickling import is_importable, look_up
-from ._progress import map_in_order
 from ._streams import Stream
-from ._waiting import as_completed
 
 if TYPE_CHECKING:
     from ._signatures import TypedFunction, TypedGenerator
@@ -28,11 +26,6 @@ class _Function(Wrapper):
         self._options = options
         self._derived_from = original
 
-    @property
-    def _original(self) -> Any:
-        """The one that has the name in the module. As an attribute, it would keep what the function has captured in a cycle."""
-        return self._derived_from or self
-
     @overload
     def options(self, *, returns: int, **options: Any) -> Any: ...
     @overload
@@ -44,18 +37,10 @@ class _Function(Wrapper):
             >>> covey.remote(abs).options(cores=1, time_limit=60).remote(-1).result()
             1
         """
-        return type(self)(self.__wrapped__, self._options.updated(options), self._original)
-
-    def __reduce__(self) -> tuple[Any, ...]:
-        function = self.__wrapped__
-        if is_importable(self, function):
-            return look_up, (function.__module__, function.__qualname__)
-        if self._original is not self:
-            return functools.partial(_Function.options, self._original, **self._options.given), ()
-        return type(self), (function, self._options)
+        return super().options(**options)
 
 
-class RemoteFunction(_Function, Generic[T]):
+class RemoteFunction(_Function, Maps[T]):
     """A function with `@covey.remote`. Calling it runs it in this process."""
 
     def __call__(self, /, *args: Any, **kwargs: Any) -> T:
@@ -74,68 +59,16 @@ class RemoteFunction(_Function, Generic[T]):
         """
         session = _session.kept()
         call = _calls.start(session, self._options, session.calls, self._original, args, kwargs)
-        if self._options.returns:
-            return _calls.futures_of(call, session, self._options)  # type: ignore[no-any-return]
-        return Future(call, session)
+        return _calls.futures_of(call, session, self._options)  # type: ignore[no-any-return]
 
-    def map(self, *iterables: Iterable[Any], progress: bool = False) -> list[T]:
-        """Calls it as the built-in `map` would, and returns the results in order.
-
-        The `timeout` of each call starts when a worker has it. The first error is raised, and cancels the calls that have not started.
-
-        Args:
-            iterables: One for each parameter.
-            progress: Shows a bar on standard error.
-
-        Examples:
-            >>> covey.remote(pow).map([2, 3], [10, 2])
-            [1024, 9]
-        """
-        if not iterables:
-            raise TypeError("map needs at least one iterable")
+    def _begin_map(self) -> tuple[Submit[T], str]:
         session = _session.kept()
         function, options = session.code.for_map(self._original), self._options.for_map()
-        label = getattr(self.__wrapped__, "__name__", "map") if progress else None
-        return map_in_order(
-            lambda args: Future(_calls.start(session, options, session.calls, function, args, {}), session), iterables, label
-        )
+        name = getattr(self, "__name__", "map")
+        return lambda args: Future(_calls.start(session, options, session.calls, function, args, {}), session), name
 
-    def map_futures(self, *iterables: Iterable[Any]) -> list[Future[T]]:
-        """Starts all calls of a `map`, and returns their futures without waiting.
-
-        Args:
-            iterables: One for each parameter.
-
-        Examples:
-            >>> covey.remote(sum).remote(covey.remote(pow).map_futures([2, 3], [10, 2])).result()
-            1033
-        """
-        if not iterables:
-            raise TypeError("map_futures needs at least one iterable")
-        session = _session.kept()
-        function, options = session.code.for_map(self._original), self._options.for_map()
-        return [Future(_calls.start(session, options, session.calls, function, args, {}), session) for args in zip(*iterables)]
-
-    def map_as_completed(self, *iterables: Iterable[Any], in_flight: int | None = None) -> Iterator[T]:
-        """Calls it as `map` does, and yields the results as they finish. It reads its inputs as it goes, so they may be endless.
-
-        The first error is raised. That, or closing the iterator, cancels the calls that have not started.
-
-        Args:
-            iterables: One for each parameter.
-            in_flight: How many calls may be unfinished or unread. The default is four for each worker.
-
-        Examples:
-            >>> results = covey.remote(abs).map_as_completed(itertools.repeat(-1))
-            >>> list(itertools.islice(results, 3))
-            [1, 1, 1]
-        """
-        session = _session.kept()
-        function, options = session.code.for_map(self._original), self._options.for_map()
-        limit = 4 * max(_session.slots_of(session), 1) if in_flight is None else in_flight
-        return as_completed(
-            lambda args: Future(_calls.start(session, options, session.calls, function, args, {}), session), iterables, limit
-        )
+    def _in_flight(self) -> int:
+        return 4 * max(_session.slots_of(_session.kept()), 1)
 
 
 class RemoteGenerator(_Function, Generic[T]):

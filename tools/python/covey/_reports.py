@@ -15,9 +15,7 @@ _INTERVAL_S = 1.0
 _REPEAT_S = 10.0  # the same warning is left out for so long
 _MAX_FAILURES = 5
 _CANCELLED = "concurrent.futures._base.CancelledError", "asyncio.exceptions.CancelledError"
-_UNREAD = "a call has failed, and nobody has looked at its result:\n"
 
-unsent: dict[object, str] = {}  # the first calls that could not be pickled, until somebody looks at their futures
 failures = 0  # that nobody has read, and for which the script fails
 
 
@@ -38,8 +36,6 @@ def fail(text: str | None) -> None:
 
 def conclude() -> None:
     """Runs at the end of the script."""
-    for each in unsent.values():
-        fail(_UNREAD + each)
     if _draws.unraised:
         fail(_draws.REPEATED)
     if failures:
@@ -102,6 +98,6 @@ class Reporter:
             for status, code, data in self._session.take_unseen_failures(is_last):
                 text = str(error_of(code, data.decode(errors="replace"))) if status == FAILED else with_source_lines(pickle.loads(data)[1])
                 if not text.endswith(_CANCELLED):  # it has waited for a call that was cancelled
-                    fail(_UNREAD + text)
+                    fail(f"a call has failed, and nobody has looked at its result:\n{text}")
                     if self.is_worker:
                         self._session.send_to_script(FAILURE, b"").wait(None, False)

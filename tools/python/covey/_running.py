@@ -9,7 +9,7 @@ import types
 from collections.abc import Callable, Iterable
 from typing import Any, TypeVar
 
-from ._exceptions import Error, Parts, RemoteTraceback
+from ._exceptions import Error, Reduced, RemoteTraceback, _rebuild
 
 Data = TypeVar("Data")
 
@@ -21,9 +21,10 @@ class Interrupted(BaseException):
 def pickle_exception(exception: BaseException, dump: Callable[[Any], Data], load: Callable[[Data], Any]) -> Data | None:
     """Returns the first form that arrives with the same type and text, or else the first that arrives with that type."""
     arriving: list[Data] = []
-    for is_complete in (None, True, False):
+    for form in ("whole", "attributes", "text"):
         with contextlib.suppress(Exception):
-            data = dump(exception if is_complete is None else Parts(exception, is_complete))
+            parts = ((str(exception),), {}) if form == "text" else (exception.args, vars(exception))
+            data = dump(exception if form == "whole" else Reduced(_rebuild, (type(exception), *parts)))
             copy = load(data)
             if type(copy) is type(exception):
                 arriving.append(data)

@@ -11,7 +11,7 @@ from ._apps.image import Image
 from ._apps.options import check_count, check_mapping, check_seconds
 from ._exceptions import Error, ResourceError
 from ._options import Options
-from ._sandbox_process import OUT_OF_MEMORY, TIMED_OUT, TOO_MUCH_OUTPUT, Bytes, SandboxProcess, process_of
+from ._sandbox_process import OUT_OF_MEMORY, TIMED_OUT, TOO_MUCH_OUTPUT, Bytes, SandboxProcess
 
 _NEEDS = ("cores", "memory_mib", "resources", "where")
 
@@ -115,7 +115,7 @@ class Sandbox:
         variables = self._check("start", command, env, timeout)
         native = _native.Process(self._session.native)
         self._wait(self._box.start(native, command, variables, timeout or 0))
-        return process_of(self, native, self._session, list(command), text)
+        return SandboxProcess(self, native, self._session, list(command), text)
 
     def write(self, path: str, data: bytes | str, *, executable: bool = False) -> None:
         """Creates or replaces a file, and creates its folders. A text is written as UTF-8."""

@@ -1,12 +1,12 @@
 """A running program in a sandbox, which is that of covey::process."""
 
 import contextlib
+import functools
 import io
 import signal
 import subprocess
 import sys
 import threading
-import time
 from collections.abc import Callable
 from types import TracebackType
 from typing import IO, Any
@@ -19,7 +19,6 @@ from ._session import Session
 STOPPED, TIMED_OUT, TOO_MUCH_OUTPUT, OUT_OF_MEMORY = 1, 2, 3, 4  # of covey::end_reason
 _MAX_UNREAD_BYTES = 16 << 20
 _WRITE_BYTES = 1 << 20
-_STALL_S = 5.0  # how long a call waits for a program whose output nobody reads
 _STATUS_S = 5.0  # how long the end of a stream waits for that of the program, which tells whether the stream was cut off
 _CHECK_S = 0.25
 
@@ -43,7 +42,6 @@ class _Received:
         self._unread = bytearray()
         self._has_ended = self._is_discarded = False
         self._failure: Exception | None = None
-        self._reader: threading.Thread | None = None
         threading.Thread(target=self._fetch, args=(read, read(), end), name=f"covey sandbox {name}", daemon=True).start()
 
     def _fetch(self, read: Callable[[], Bytes], pending: Bytes, end: Bytes) -> None:
@@ -62,15 +60,10 @@ class _Received:
             self._has_ended, self._failure = True, failure
             self._changed.notify_all()
 
-    def wait(self, seconds: float) -> bool:
-        """Returns true once `take` can answer."""
-        with self._changed:
-            self._reader = threading.current_thread()
-            return self._changed.wait_for(lambda: bool(self._unread) or self._has_ended or self._is_discarded, seconds)
-
     def take(self, size: int) -> bytes:
-        """Returns nothing at the end."""
+        """Waits for some, and returns nothing at the end."""
         with self._changed:
+            self._changed.wait_for(lambda: self._unread or self._has_ended or self._is_discarded)
             if not self._unread and self._failure is not None:
                 raise self._failure
             piece = bytes(self._unread[:size])
@@ -85,42 +78,17 @@ class _Received:
             self._unread.clear()
             self._changed.notify_all()
 
-    def is_stuck(self) -> bool:
-        """Returns true if it is full, and no other thread is its reader."""
-        with self._changed:
-            has_reader = self._reader is not None and self._reader is not threading.current_thread() and self._reader.is_alive()
-            return len(self._unread) >= _MAX_UNREAD_BYTES and not has_reader
-
 
 class _Program:
     """What a process and its files share. It keeps the sandbox, which the threads that fetch do not."""
 
     def __init__(self, box: object, native: _native.Process, session: Session, name: str) -> None:
-        self._box, self.native, self._session, self._name = box, native, session, name
+        self._box, self.native, self._name = box, native, name
+        self.begin = functools.partial(_begin, session=session)
         self.end = self.begin(native.wait())
         self.output = _Received("stdout", lambda: _begin(native.read(False), session), self.end)
         self.errors = _Received("stderr", lambda: _begin(native.read(True), session), self.end)
         self._is_killed = False
-        self._stuck: str | None = None
-
-    def begin(self, call: _native.Call) -> Bytes:
-        return _begin(call, self._session)
-
-    def wait_until(self, wait: Callable[[float], bool]) -> None:
-        """Kills the program and raises if it and this thread wait for each other."""
-        since = time.monotonic()
-        while not wait(_CHECK_S):
-            stuck = [each.name for each in (self.output, self.errors) if each.is_stuck()]
-            if not stuck:
-                since = time.monotonic()
-            elif time.monotonic() - since >= _STALL_S:
-                self._stuck = stuck[0]
-                self.kill()
-                self.status()
-
-    def finish(self, pending: Bytes) -> bytes:
-        self.wait_until(lambda seconds: pending._call.wait(seconds, True))
-        return pending.result()
 
     def kill(self) -> None:
         if not self.end.done():
@@ -130,9 +98,6 @@ class _Program:
     def status(self) -> tuple[int, bool]:
         """Waits for the end. Returns the exit code, and whether the program was stopped with its sandbox."""
         code, reason = map(int, self.end.result().split())
-        if self._stuck is not None:
-            remedy = "read it meanwhile in another thread, or close it"
-            raise ResourceError(f"{self._name} was killed, because 16 MiB of its {self._stuck} were unread; {remedy}", "overloaded")
         if reason == TIMED_OUT:
             raise TimedOutError(f"{self._name} was killed at its timeout or that of its sandbox", "timed_out")
         if reason in (TOO_MUCH_OUTPUT, OUT_OF_MEMORY):
@@ -141,7 +106,6 @@ class _Program:
         return code, reason == STOPPED and not self._is_killed
 
     def read(self, stream: _Received, size: int) -> bytes:
-        self.wait_until(stream.wait)
         piece = stream.take(size)
         if not piece and self.end._call.wait(_STATUS_S, True) and self.status()[1]:
             raise Error(f"the {stream.name} of {self._name} was cut off, because its sandbox was stopped", "failed")
@@ -149,7 +113,7 @@ class _Program:
 
     def write(self, data: memoryview) -> None:
         for at in range(0, len(data), _WRITE_BYTES):
-            if not self.finish(self.begin(self.native.write(bytes(data[at : at + _WRITE_BYTES])))):
+            if not self.begin(self.native.write(bytes(data[at : at + _WRITE_BYTES]))).result():
                 raise BrokenPipeError(f"cannot write to {self._name}: it has ended, or closed its stdin")
 
 
@@ -199,8 +163,7 @@ class _Output(io.RawIOBase):
 class SandboxProcess:
     """A program that `Sandbox.start` has started, which is used as a `subprocess.Popen`.
 
-    Up to 16 MiB of each output are kept until you read them, and then the program waits. If a write, a read or a `wait` without a
-    timeout waits for 5 s meanwhile, and no other thread reads that output, it kills the program and raises `covey.ResourceError`.
+    Up to 16 MiB of each output are kept until you read them, and then the program waits, at most until its timeout or the sandbox's.
 
     If covey has killed the program, `wait`, `poll` and the end of each output raise `covey.TimedOutError` or `covey.ResourceError`. The
     end of an output also raises `covey.Error` if the sandbox was stopped. The end of a `with` block closes the three files and waits, or
@@ -214,8 +177,8 @@ class SandboxProcess:
         returncode: The exit code, or 128 plus the signal, once `wait` or `poll` has returned it.
     """
 
-    def __init__(self, program: _Program, args: list[str], text: bool) -> None:
-        self._program = program
+    def __init__(self, box: object, native: _native.Process, session: Session, args: list[str], text: bool) -> None:
+        self._program = program = _Program(box, native, session, args[0])
         self.args = args
         self.returncode: int | None = None
         files: list[Any] = [_Input(program), *(io.BufferedReader(_Output(program, each)) for each in (program.output, program.errors))]
@@ -243,11 +206,8 @@ class SandboxProcess:
 
     def wait(self, timeout: float | None = None) -> int:
         """Returns the exit code. Raises `subprocess.TimeoutExpired` after `timeout` seconds, and leaves the program running."""
-        end = self._program.end
-        if timeout is None:
-            self._program.finish(end)
-        elif not end._call.wait(timeout, True):
-            raise subprocess.TimeoutExpired(self.args, timeout)
+        if not self._program.end._call.wait(timeout, True):
+            raise subprocess.TimeoutExpired(self.args, timeout or 0)
         self.returncode = self._program.status()[0]
         return self.returncode
 
@@ -263,7 +223,3 @@ class SandboxProcess:
     def kill(self) -> None:
         """Kills the program and its descendants, unless it has ended, and waits for that. What it has printed can still be read."""
         self._program.kill()
-
-
-def process_of(box: object, native: _native.Process, session: Session, args: list[str], text: bool) -> SandboxProcess:
-    return SandboxProcess(_Program(box, native, session, args[0]), args, text)

@@ -10,7 +10,7 @@ import threading
 import time
 import warnings
 import weakref
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
 import cloudpickle
@@ -42,7 +42,7 @@ class Session:
 
     def __init__(self, native: _native.Session, launcher: "Launcher | None" = None, expected_peers: int = 0) -> None:
         self.native = native
-        self.code = Publisher(native, is_script=not _is_interpreter)
+        self.code = Publisher(native, is_script=not is_interpreter())
         self.calls = native.make_group(0)  # of functions outside executors
         self.actor_calls = native.make_group(0)
         self.reporter = Reporter(native)
@@ -62,7 +62,7 @@ class Session:
         self._tokens = itertools.count()
         self._thread = threading.Thread(target=self._receive, name="covey-news", daemon=True)
         self._may_start = threading.Lock()
-        if not _is_interpreter:  # most interpreters need no thread
+        if not is_interpreter():  # most interpreters need no thread
             self._start_thread()
 
     def _start_thread(self) -> None:
@@ -84,13 +84,13 @@ class Session:
             future.done()
 
     def print_output(self) -> None:
-        if not _is_interpreter:
+        if not is_interpreter():
             self.reporter.print_output()
 
     def _receive(self) -> None:
         while (tokens := self.native.wait_for_news()) is not None:
             self.print_output()
-            if not _is_interpreter:
+            if not is_interpreter():
                 self.reporter.report_if_due()
             if self.arguments is not None:
                 self.arguments.forget()
@@ -105,7 +105,7 @@ class Session:
     def wait_for_workers(self) -> None:
         deadline = time.monotonic() + _JOIN_TIMEOUT_S
         while len(members := [each for each in self.native.members() if each[1]]) < self.expected_peers:
-            if self.launcher is not None and self.launcher.has_ended():
+            if self.have_workers_ended():
                 raise Error("cannot start the workers: peerd has ended, and has printed why")
             if time.monotonic() > deadline:
                 warnings.warn(f"only {len(members) - 1} of {self.expected_peers - 1} workers have joined within 30 s", stacklevel=2)
@@ -123,17 +123,17 @@ class Session:
 
     def have_workers_ended(self) -> bool:
         """They end without this process after `peerd stop`, at a time limit, or when it was out of reach for too long."""
-        return self.launcher is not None and self.launcher.has_ended()
+        return self.launcher is not None and bool(self.launcher.ending())
 
     def require_workers(self) -> None:
         if self.is_ending and (thread := threading.current_thread()).daemon and not thread.name.startswith("covey-"):
             raise RuntimeError("cannot schedule new futures after interpreter shutdown")  # or the end might never come
         if (now := time.monotonic()) < self._has_workers_until:
             return  # asking the system takes a sixth of a submission's time
-        if self.launcher is not None and not self.is_closed and self.launcher.has_ended():
+        if self.launcher is not None and not self.is_closed and (ending := self.launcher.ending()):
             _native.refuse_if_forked()
             remedy = "call covey.init() or make a new executor to start others, or covey.shutdown()"
-            raise Error(f"the workers have ended: {self.launcher.describe_end()}; {remedy}", "shut_down")
+            raise Error(f"the workers have ended: {ending}; {remedy}", "shut_down")
         self._has_workers_until = now + 0.001
 
     def _survey(self, cancels_idle: bool) -> _ending.Survey | None:
@@ -154,12 +154,12 @@ class Session:
 
     def finish_calls(self) -> None:
         """Also waits for those that tasks, actors and callbacks make meanwhile."""
-        _ending.wait_for_calls(self._survey, time.sleep)
+        _ending.wait_for_calls(self._survey)
         if count := sum(each.unfinished() for each in (self.calls, self.actor_calls, *self.executors)) * self.have_workers_ended():
             _reports.fail(f"the workers have ended while {count} calls were unfinished")
 
     def _wait_for(self, call: _native.Call) -> None:
-        while not call.wait(0.1, False) and not (self.launcher is not None and self.launcher.has_ended()):
+        while not call.wait(0.1, False) and not self.have_workers_ended():
             self.print_output()
 
     def close(self, waits: bool = True) -> None:
@@ -186,9 +186,11 @@ class Session:
 _lock = threading.RLock()
 _current: Session | None = None
 _closed: collections.deque[Reporter] = collections.deque(maxlen=64)  # the program may still look at their futures
-_is_interpreter = False
-_connect: Callable[[], _native.Session] | None = None
 _is_exiting = False
+
+
+def is_interpreter() -> bool:
+    return _channel.channel is not None
 
 
 def joined(pairs: Mapping[str, object]) -> str:
@@ -218,15 +220,9 @@ def peer_environment(variables: Mapping[str, str], tag_suffix: str = "") -> Iter
                 os.environ[name] = value
 
 
-def _text_of(value: Path | int) -> str:
-    return str(value) if isinstance(value, int) else os.fspath(value)
-
-
 def _start(workers: int | None, settings: Settings) -> Session:
     from ._launch import PEER_VARIABLES, Launcher
 
-    if reserved := {"cores", "gpus", "memory_mib"} & set(settings.get("resources", ())):
-        warnings.warn(f"the resource {min(reserved)!r} is not what the option {min(reserved)} asks for, which the host has", stacklevel=4)
     given = dict(settings)
     variables = dict(given.pop("env", {}))
     variables |= {f"COVEY_{name.upper()}": joined(given.pop(name)) for name in ("resources", "labels") if name in given}
@@ -239,7 +235,8 @@ def _start(workers: int | None, settings: Settings) -> Session:
     if isinstance(given.get("secrets"), str):
         raise TypeError("secrets is a list of names")
     options += [word for name in given.pop("secrets", ()) for word in ("--secret", name)]
-    options += [word for name, value in given.items() for word in ("--" + name.replace("_", "-"), _text_of(value))]
+    for name, value in given.items():
+        options += ["--" + name.replace("_", "-"), str(value) if isinstance(value, int) else os.fspath(value)]
     folder = os.fspath(settings.get("working_dir", "."))
     _settings.note_start(not options, {*variables, *settings.get("secrets", ())}, folder)
     arrivals = Arrivals(folder) if options else None
@@ -273,8 +270,8 @@ def acquire(workers: int | None, settings: Settings, keep: bool) -> Session:
             ended.close(waits=False)
             if not settings and "address" in ended.settings:  # they must not silently become local ones
                 workers, settings = workers or (ended.launcher.workers if ended.launcher else None), ended.settings
-        if _current is None and _connect is not None:
-            connected = Session(_connect())
+        if _current is None and is_interpreter():
+            connected = Session(_proxy.request("session"))
             connected.native.await_own_join().wait(None, False)
             connected.is_kept = True
             _current = connected
@@ -450,26 +447,17 @@ def gpus() -> list[int]:
         []
     """
     if _channel.is_threaded:
-        held = sum(int(each.removeprefix("GPUS=")) for each in _proxy.request("describe")[2])
+        held = sum(int(each.removeprefix("GPUS=")) for each in (_proxy.ask_job("describe") or (0, "", []))[2])
         return [index for index in range(held.bit_length()) if held >> index & 1]
     return list(_devices.held)
 
 
 def forget_arguments() -> None:
     """An idle interpreter has no thread that would do it later."""
-    if _current is not None and _current.arguments is not None:
-        _current.arguments.forget(0)
     if _current is not None:
+        if _current.arguments is not None:
+            _current.arguments.forget(0)
         _current.code.forget(is_idle=True)
-
-
-def become_interpreter(connect: Callable[[], _native.Session]) -> None:
-    global _connect, _is_interpreter
-    _connect, _is_interpreter = connect, True
-
-
-def is_interpreter() -> bool:
-    return _is_interpreter
 
 
 def join_job_if_launched() -> None:
@@ -488,7 +476,7 @@ def join_job_if_launched() -> None:
 
 def _finish_at_exit() -> None:
     global _current, _is_exiting
-    if _is_interpreter or _native.is_forked():
+    if is_interpreter() or _native.is_forked():
         return
     session, has_failed = _current, hasattr(sys, "last_value")
     try:

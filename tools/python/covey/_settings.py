@@ -11,7 +11,7 @@ from collections.abc import Collection
 from typing import Any, NamedTuple
 
 from . import _channel, _environment, _libraries, _mapped, _new_files, _open_files
-from ._protocol import LOG_RECORD, WARNING
+from ._protocol import LOG_RECORD, is_plain
 
 # A logger's level, whether it propagates, whether it is disabled, and whether it has handlers.
 LoggerState = tuple[int, bool, bool, bool]
@@ -31,8 +31,8 @@ class Settings(NamedTuple):
     libraries: _libraries.State
     environment: _environment.Variables
     logs: list[str]
-    files: list[str]
-    folder: str  # the identity of the one that gets the files of calls, if the workers may have a copy of it
+    files: list[_mapped.Identity]
+    folder: _mapped.Identity | None  # the one that gets the files of calls, if the workers may have a copy of it
     are_workers_local: bool
 
 
@@ -45,7 +45,7 @@ def _directory() -> str:
 
 _records: dict[tuple[Any, ...], logging.LogRecord | None] = {}  # the latest ones of tasks, after the filters
 _start_directory = ""
-_folder = ""
+_folder: _mapped.Identity | None = None
 _current: tuple[tuple[Any, ...], Settings, tuple[Any, ...]] | None = None
 
 
@@ -53,7 +53,7 @@ def note_start(has_local_workers: bool | None = None, variables: Collection[str]
     """None stands for a worker. The workers are given these variables and this folder."""
     global _current, _folder, _start_directory
     _start_directory, _current = _directory(), None
-    _folder = _new_files.identity_of(folder) if has_local_workers is False else ""
+    _folder = _mapped.identity_of(folder) if has_local_workers is False else None
     _environment.note_start(has_local_workers, variables)
     _mapped.are_workers_local = bool(has_local_workers)
 
@@ -129,12 +129,6 @@ def _name_of_filter(each: Any) -> tuple[str, str]:
     return str(getattr(each, "__module__", "")), getattr(each, "__qualname__", type(each).__qualname__)
 
 
-def _is_plain(value: Any, depth: int = 4) -> bool:
-    if type(value) in (dict, list, tuple):
-        return depth > 0 and all(_is_plain(each, depth - 1) for each in ([*value, *value.values()] if type(value) is dict else value))
-    return type(value) in (str, int, float, bool, type(None))
-
-
 class _Forwarder(logging.Handler):
     """Stands for the handlers that a logger has in the script, or with None for the handler of last resort."""
 
@@ -147,10 +141,10 @@ class _Forwarder(logging.Handler):
             # A module that adds a handler when it is imported has done so in both processes.
             own = [_signature_of(each) for each in _handlers_of(self._logger) if not _open_files.is_left_to_script(each)]
             filters = [_name_of_filter(each) for each in logging.getLogger(record.name).filters]
-            fields = {name: value if _is_plain(value) else str(value) for name, value in vars(record).items()}
+            fields = {name: value if is_plain(value) else str(value) for name, value in vars(record).items()}
             text = logging.Formatter().formatException(record.exc_info) if record.exc_info else record.exc_text
             fields.update(exc_info=None, exc_text=text)
-            if not _is_plain((record.msg, record.args)):
+            if not is_plain((record.msg, record.args)):
                 fields.update(msg=record.getMessage(), args=None)
             if not _channel.send_output(LOG_RECORD, pickle.dumps((self._logger, own, filters, id(record), fields))) and len(own) == 1:
                 print(self.format(record), file=sys.stderr)
@@ -192,11 +186,11 @@ def _apply_directory(theirs: Settings) -> None:
     inner = os.path.relpath(theirs.directory, theirs.start_directory) if theirs.directory and theirs.start_directory else "."
     wanted = theirs.directory if inner.partition("/")[0] == ".." else os.path.join(_start_directory, inner)
     try:
+        if wanted != theirs.directory:
+            os.makedirs(wanted, exist_ok=True)  # which the script has made since the launch
         os.chdir(wanted)
     except OSError:
-        _channel.send_output(
-            WARNING, f"a worker has no folder {wanted} for the script's working directory, and stays in {_directory()}".encode()
-        )
+        _channel.warn(f"a worker has no folder {wanted} for the script's working directory, and stays in {_directory()}")
     keep_directory()
 
 

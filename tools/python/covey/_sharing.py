@@ -1,14 +1,14 @@
 """Puts large results and arguments into objects, so that they travel once, and only to the processes that read them."""
 
 import collections
+import contextlib
 import pickle
 import threading
 import time
-from collections.abc import Callable
 from typing import Any
 
 from . import _layout, _native, _pickling, _session
-from ._exceptions import ResourceError
+from ._exceptions import Reduced, ResourceError
 from ._future import finish
 from ._objects import store
 from ._protocol import ATOMS, Payload
@@ -20,16 +20,6 @@ _MAX_RECENT, _MAX_RECENT_BYTES, _MAX_AGE_S = 64, 256 << 20, 10.0
 _ANCHOR_BYTES, _MAX_SHIFT = 256, 64 << 10
 
 
-def _is_small(buffers: list[pickle.PickleBuffer]) -> Callable[[pickle.PickleBuffer], bool]:
-    def keep(buffer: pickle.PickleBuffer) -> bool:
-        if memoryview(buffer).nbytes < _MIN_BUFFER_BYTES:
-            return True
-        buffers.append(buffer)
-        return False
-
-    return keep
-
-
 def dump_result(value: Any) -> Payload:
     """Returns the payload of a function's or method's result."""
     data = pickle.dumps(value, _pickling.PROTOCOL) if type(value) in ATOMS else b""
@@ -37,16 +27,15 @@ def dump_result(value: Any) -> Payload:
         return data, None
     handles: list[Any] = []
     buffers: list[pickle.PickleBuffer] = []
-    data = data or _pickling.dump(value, (handles, None, None), buffer_callback=_is_small(buffers))
+    keep = lambda each: memoryview(each).nbytes < _MIN_BUFFER_BYTES or buffers.append(each)  # type: ignore[func-returns-value]
+    data = data or _pickling.dump(value, (handles, None, None), buffer_callback=keep)
     if not buffers and len(data) < MIN_RESULT_BYTES:
         return data, handles or None
     pieces, size = _layout.lay_out(data, buffers)
-    try:
+    with contextlib.suppress(ResourceError):  # it goes to the caller instead
         if size >= MIN_RESULT_BYTES:
             return b"", [*handles, store(_session.kept(), pieces, size)]
-    except ResourceError:
-        pass  # it goes to the caller instead
-    return _layout.join(pieces), handles or None
+    return _pickling.dump_value(value) if buffers else (data, handles or None)
 
 
 def _read(blob: _native.Blob, session: _session.Session) -> Any:
@@ -114,7 +103,7 @@ class Arguments:
                 index = self._use(key, blob, _pickling.links_of_pickle("an array"))
         except ResourceError:
             return NotImplemented
-        return function, (_pickling.Reduced(_load_buffer, (index, data.readonly)), *details), *rest
+        return function, (Reduced(_load_buffer, (index, data.readonly)), *details), *rest
 
     def _overlap(self, data: bytes, blob: _native.Blob) -> tuple[int, int, int] | None:
         """Returns where the same bytes start in the pickle and in the object, and their number, if they are nearly all."""
@@ -144,7 +133,7 @@ class Arguments:
         except ResourceError:
             return data
         at, start, size = found
-        return pickle.dumps(_pickling.Reduced(_load_pickle, (data[:at], index, start, start + size, data[at + size :])), _pickling.PROTOCOL)
+        return pickle.dumps(Reduced(_load_pickle, (data[:at], index, start, start + size, data[at + size :])), _pickling.PROTOCOL)
 
 
 def arguments_of(session: _session.Session) -> Arguments:

@@ -9,47 +9,36 @@ from ._streams import Stream
 
 P = ParamSpec("P")
 R = TypeVar("R")
+F = TypeVar("F")
 T = TypeVar("T")
 
 # The arguments of a call are not checked if one of the first four stands for its value.
 Later: TypeAlias = Future[Any] | Ref[Any]
 
 
-class TypedFunction(RemoteFunction[T], Generic[P, R, T]):
-    """R is what a local call returns."""
+class _Typed(Generic[P, R, F]):
+    """R is what a local call returns, and F what a remote one does."""
 
-    def __call__(self, /, *args: P.args, **kwargs: P.kwargs) -> R:  # type: ignore[override]
+    def __call__(self, /, *args: P.args, **kwargs: P.kwargs) -> R:
         raise NotImplementedError
 
     @overload
-    def remote(self, /, *args: P.args, **kwargs: P.kwargs) -> Future[T]: ...
+    def remote(self, /, *args: P.args, **kwargs: P.kwargs) -> F: ...
     @overload
-    def remote(self, later: Later, /, *args: Any, **kwargs: Any) -> Future[T]: ...
+    def remote(self, later: Later, /, *args: Any, **kwargs: Any) -> F: ...
     @overload
-    def remote(self, a: Any, later: Later, /, *args: Any, **kwargs: Any) -> Future[T]: ...
+    def remote(self, a: Any, later: Later, /, *args: Any, **kwargs: Any) -> F: ...
     @overload
-    def remote(self, a: Any, b: Any, later: Later, /, *args: Any, **kwargs: Any) -> Future[T]: ...
+    def remote(self, a: Any, b: Any, later: Later, /, *args: Any, **kwargs: Any) -> F: ...
     @overload
-    def remote(self, a: Any, b: Any, c: Any, later: Later, /, *args: Any, **kwargs: Any) -> Future[T]: ...
-    def remote(self, /, *args: Any, **kwargs: Any) -> Future[T]:
+    def remote(self, a: Any, b: Any, c: Any, later: Later, /, *args: Any, **kwargs: Any) -> F: ...
+    def remote(self, /, *args: Any, **kwargs: Any) -> F:
         raise NotImplementedError
 
 
-class TypedGenerator(RemoteGenerator[T], Generic[P, T]):
+class TypedFunction(_Typed[P, R, Future[T]], RemoteFunction[T], Generic[P, R, T]):  # type: ignore[misc]
+    pass
+
+
+class TypedGenerator(_Typed[P, Any, Stream[T]], RemoteGenerator[T], Generic[P, T]):
     """T is the type of its items."""
-
-    def __call__(self, /, *args: P.args, **kwargs: P.kwargs) -> Any:
-        raise NotImplementedError
-
-    @overload
-    def remote(self, /, *args: P.args, **kwargs: P.kwargs) -> Stream[T]: ...
-    @overload
-    def remote(self, later: Later, /, *args: Any, **kwargs: Any) -> Stream[T]: ...
-    @overload
-    def remote(self, a: Any, later: Later, /, *args: Any, **kwargs: Any) -> Stream[T]: ...
-    @overload
-    def remote(self, a: Any, b: Any, later: Later, /, *args: Any, **kwargs: Any) -> Stream[T]: ...
-    @overload
-    def remote(self, a: Any, b: Any, c: Any, later: Later, /, *args: Any, **kwargs: Any) -> Stream[T]: ...
-    def remote(self, /, *args: Any, **kwargs: Any) -> Stream[T]:
-        raise NotImplementedError

@@ -6,6 +6,7 @@ import sys
 from typing import Any
 
 from . import _devices, _native
+from ._exceptions import Reduced
 
 
 def memory_under(buffer: Any) -> tuple[_native.Memory, int] | None:
@@ -14,18 +15,6 @@ def memory_under(buffer: Any) -> tuple[_native.Memory, int] | None:
     while owner is not None and not isinstance(owner, _native.Memory):
         owner = owner.obj if isinstance(owner, memoryview) else getattr(owner, "base", None)
     return None if owner is None else (owner, _native.address_of(buffer))
-
-
-class _Storage:
-    """Tensors that share a storage share one of these, and so share memory when they are loaded."""
-
-    def __init__(self, storage: Any) -> None:
-        self._storage = storage
-
-    def __reduce__(self) -> tuple[Any, ...]:
-        data = (ctypes.c_char * self._storage.nbytes()).from_address(self._storage.data_ptr())
-        data.owner = self._storage
-        return _load_storage, (pickle.PickleBuffer(data),)
 
 
 def _load_storage(data: memoryview) -> Any:
@@ -64,13 +53,16 @@ def reduce_storage(storage: Any) -> Any:
     return (_devices.load_storage, storage.__reduce__()[1]) if location.startswith("cuda") else NotImplemented
 
 
-def reduce(value: Any, storages: dict[tuple[int, int], _Storage]) -> tuple[Any, ...] | None:
+def reduce(value: Any, storages: dict[tuple[int, int], Reduced]) -> tuple[Any, ...] | None:
     """Returns None for anything but a plain, dense CPU tensor. A parameter's pickle contains such a tensor."""
-    torch = sys.modules["torch"]
+    torch: Any = sys.modules.get("torch")
     if type(value) is not getattr(torch, "Tensor", None) or vars(value) or value.device.type != "cpu" or value.layout != torch.strided:
         return None
     if value.is_quantized or value.is_nested or value.is_conj() or value.is_neg() or value.numel() == 0:
         return None
     storage = value.untyped_storage()
-    shared = storages.setdefault((storage.data_ptr(), storage.nbytes()), _Storage(storage))
+    data = (ctypes.c_char * storage.nbytes()).from_address(storage.data_ptr())
+    data.owner = storage
+    # Tensors that share a storage share it when they are loaded.
+    shared = storages.setdefault((storage.data_ptr(), storage.nbytes()), Reduced(_load_storage, (pickle.PickleBuffer(data),)))
     return _load_tensor, (shared, value.dtype, value.storage_offset(), tuple(value.shape), value.stride(), value.requires_grad)

@@ -1,6 +1,8 @@
 """A worker's process. Its peer owns the host's resources and objects, and runs no code of the script: that is left to interpreters."""
 
 import contextlib
+import faulthandler
+import importlib
 import os
 import resource
 import socket
@@ -8,7 +10,7 @@ import sys
 import time
 from typing import NamedTuple, NoReturn
 
-from . import _native, _new_files, _session
+from . import _classes, _globals, _libraries, _module_baselines, _modules, _native, _new_files, _open_files, _output, _session, _settings
 
 _STOP_GRACE_S = 30
 _THREAD_VARIABLES = ("OPENBLAS_NUM_THREADS", "MKL_NUM_THREADS", "NUMBA_NUM_THREADS", "NUMEXPR_NUM_THREADS", "RAYON_NUM_THREADS")
@@ -72,6 +74,22 @@ def _set_gpus(gpus: int, task_index: int | None, share: _Share) -> int:
     return len(held)
 
 
+def _prepare_interpreters() -> None:
+    """Does once, before the forks, what each of them needs."""
+    sys.path[:] = [os.path.abspath(each) for each in sys.path]  # tasks follow the script to other folders
+    importlib.invalidate_caches()  # in newer Pythons, the first call imports some 60 modules
+    _settings.note_start()
+    _settings.keep_directory()
+    _libraries.watch_imports()
+    _globals.share_with_spawned_processes()
+    _modules.generation()
+    _module_baselines.in_worker = True
+    _classes.current = set()
+    _open_files.protect_logs()
+    _output.install()
+    faulthandler.enable(2)
+
+
 def _become_forker(control: socket.socket, connector: socket.socket, share: _Share, worker: int) -> NoReturn:
     from . import _forker, _interpreter
     from ._launch import PEER_VARIABLES
@@ -81,7 +99,8 @@ def _become_forker(control: socket.socket, connector: socket.socket, share: _Sha
         if name.endswith("_FD") and value.isdigit():
             with contextlib.suppress(OSError):
                 os.close(int(value))
-    _interpreter.prepare()
+    _prepare_interpreters()
+    _interpreter.forked_kib = _interpreter.anonymous_kib()
     started = _forker.serve(control, _number("COVEY_PYTHON_STOP_GRACE") or _STOP_GRACE_S)
     _set_threads(started.threads, share)
     gpu_count = 0 if started.is_threaded else _set_gpus(started.gpus, started.task_index, share)

@@ -77,12 +77,6 @@ def _take_part(what: str, numbers: list[int], size: int, sent: Any) -> Any:
     return handles[0].memory() if size else None
 
 
-def _gather_bytes(what: str, own: bytes) -> list[bytes]:
-    """Returns those of all ranks, which have one size. It needs no NumPy."""
-    whole = bytes(_take_part(what, [_ALL_GATHER, 0, 0, 0], len(own), own))
-    return [whole[start : start + len(own)] for start in range(0, len(whole), len(own))]
-
-
 def _run(what: str, numbers: list[int], data: Any = None, array: Any = None, is_sent: bool = True) -> Any:
     """Returns the output as a flat array of the same type as `array`, which has the elements of `data`."""
     size = 0 if array is None else array.nbytes

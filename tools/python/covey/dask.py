@@ -10,6 +10,7 @@ from typing import Any
 import dask
 from dask._task_spec import GraphNode, convert_legacy_graph
 from dask.core import flatten
+from dask.local import nested_get
 from dask.order import order
 
 from . import _calls, _code, _dask_executor, _dask_stores, _session
@@ -67,10 +68,6 @@ def _run_here(nodes: dict[Hashable, Any], wanted: set[Hashable], results: dict[H
                 del values[each]
 
 
-def _nested(keys: Any, values: Mapping[Hashable, Any]) -> Any:
-    return tuple(_nested(each, values) for each in keys) if isinstance(keys, list) else values[keys]
-
-
 def get(graph: Any, keys: Any, **options: Any) -> Any:
     """Computes keys of a Dask graph on covey's workers, where the intermediate results stay. A failure or Ctrl-C stops the rest.
 
@@ -116,7 +113,7 @@ def get(graph: Any, keys: Any, **options: Any) -> Any:
                 if not readers[each] and each not in fetched:
                     del results[each]
         _run_here({key: whole[key] for key in own}, wanted, results, values)
-        return _nested(keys, values | dict(zip(results, all_results(list(results.values())), strict=True)))
+        return nested_get(keys, values | dict(zip(results, all_results(list(results.values())), strict=True)))
     except BaseException:
         if not session.is_closed:
             group.cancel(session.native, 0, True)

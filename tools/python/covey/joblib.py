@@ -67,10 +67,9 @@ class Backend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[misc]
         return out.result()
 
     def abort_everything(self, ensure_ready: bool = True) -> None:
-        executor, self._workers = self._workers, None
-        if executor is not None:
-            executor.kill_workers()
-        self.reset_batch_stats()
+        if self._workers is not None:
+            self._workers.kill_workers()
+        self.terminate()
 
     def terminate(self) -> None:
         executor, self._workers = self._workers, None

@@ -134,9 +134,7 @@ local_ranks::local_ranks(const actor_plan& plan, covey::service_host& host)
 }
 
 std::shared_ptr<local_ranks> local_ranks::of(covey::service_host& host, const actor_plan& plan, std::vector<std::string>* variables) {
-    const std::string address = own_host(host.calls());
-    variables->push_back("COVEY_HOST=" + address);
-    variables->push_back("COVEY_INTERFACE=" + interface_with(address));
+    variables->push_back("COVEY_INTERFACE=" + interface_with(own_host(host.calls())));
     known_gangs& all = *host.get<known_gangs>();
     const std::lock_guard lock(all.mutex);
     std::erase_if(all.by_name, [](const auto& each) { return each.second.expired(); });

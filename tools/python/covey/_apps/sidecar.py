@@ -72,10 +72,6 @@ class Operation:
         return message
 
 
-class _Process(subprocess.Popen[bytes]):
-    ends_with_parent = True  # so a worker that ends does not report it
-
-
 class Sidecar:
     """Thread-safe. Threads read and write, so that Ctrl-C cannot cut a message in two."""
 
@@ -86,7 +82,7 @@ class Sidecar:
         else:
             self._socket, other = socket.socketpair()
             with other:
-                self._process = _Process([find_sidecar()], stdin=other.fileno(), stdout=subprocess.DEVNULL, env=_environment())
+                self._process = subprocess.Popen([find_sidecar()], stdin=other.fileno(), stdout=subprocess.DEVNULL, env=_environment())
         self._socket.settimeout(None)
         self._outgoing: queue.SimpleQueue[bytes] = queue.SimpleQueue()
         self._operations: dict[bytes, Operation] = {}
