@@ -111,6 +111,23 @@ def test_calls_follow_the_script_into_a_new_folder(address):
     assert "warning" not in run(f"1, address={address!r}, working_dir='.'", text) and Path("new/inner/out").read_text() == "1"
 
 
+def test_a_file_does_not_arrive_while_it_is_written_again(address):
+    text = """
+        class Writer:
+            def begin(self):
+                Path("out").write_text("first")
+                self.file = open("out", "w")
+            def end(self):
+                self.file.write("whole"), self.file.close()
+        writer = covey.remote(Writer).remote()
+        writer.begin.remote().result()
+        assert not Path("out").exists()
+        writer.end.remote().result()
+        assert Path("out").read_text() == "whole"
+    """
+    run(f"1, address={address!r}, working_dir='.'", text)
+
+
 def test_a_conflict_fails_the_script_and_keeps_both_files(address):
     text = """
         for name in "old.txt", "new.txt":

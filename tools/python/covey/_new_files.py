@@ -12,6 +12,7 @@ import fcntl
 import os
 import pickle
 import select
+import signal
 import stat
 import struct
 import sys
@@ -56,6 +57,16 @@ def _volume_folders() -> tuple[str, ...]:
     return tuple(os.path.join(os.path.abspath(os.path.expanduser(each)), "") for each in paths)
 
 
+def _keep_from_writers(file: int) -> bool:
+    """Returns False if a process has it open for writing. Otherwise writers wait until it is closed, where the file system has leases."""
+    try:
+        fcntl.fcntl(file, fcntl.F_SETSIG, signal.SIGURG)  # which is ignored
+        fcntl.fcntl(file, fcntl.F_SETLEASE, fcntl.F_RDLCK)
+    except OSError as failure:
+        return not isinstance(failure, BlockingIOError)
+    return True
+
+
 class Outbox:
     """Thread-safe. It is made before the interpreters, which inherit its descriptors and so see cheaply whether there is news."""
 
@@ -72,6 +83,7 @@ class Outbox:
         self._folders: dict[int, str] = {}  # by watch
         self._stamps: dict[str, Stamp] | None = None  # as the script has the files
         self._replacing: set[str] = set()
+        self._being_written: list[str] = []  # each delivery tries them again
         self._deliveries: collections.Counter[str] = collections.Counter()
         self._volumes = _volume_folders()
         self.is_used = False  # these two: in an interpreter
@@ -143,9 +155,10 @@ class Outbox:
             if not self._is_busy:
                 self._is_busy = bool(os.write(self._busy[1], b"1"))
             paths = dict.fromkeys(self._changed_paths(self._stamps) if self._events >= 0 else opened)
+            paths, self._being_written = dict.fromkeys([*paths, *self._being_written]), []
             for path in {*paths, *self._walk(self._root), *self._stamps} if is_final or self._is_blind else paths:
                 self._deliver_file(path, self._stamps, is_final, session)
-            if not self._is_blind:
+            if not self._is_blind and not self._being_written:
                 self._is_busy = not os.read(self._busy[0], 1)
 
     def empty(self, session: _native.Session) -> None:
@@ -173,7 +186,9 @@ class Outbox:
                 send(part)
             return
         with contextlib.suppress(FileNotFoundError, PermissionError), open(path, "rb") as file:
-            part = part._replace(mode=os.fstat(file.fileno()).st_mode & 0o777)
+            if self._is_copy and not is_final and not _keep_from_writers(file.fileno()):  # half a file could conflict with another host's
+                return self._being_written.append(path)
+            part, stamp = part._replace(mode=os.fstat(file.fileno()).st_mode & 0o777), stamp_of(path) or stamp
             while data := file.read(min(_PART_BYTES, stamp[1] - part.offset)):
                 send(part._replace(data=data))
                 part = part._replace(offset=part.offset + len(data))
