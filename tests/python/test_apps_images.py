@@ -263,7 +263,8 @@ def test_unread_output_of_a_sandbox_is_bounded_and_waits_until_the_timeout(root)
         size = 20 << 20
         covey.init(1)
         with covey.Sandbox(covey.Image({root!r})) as box:
-            pytest.raises(covey.TimedOutError, box.start("cat", "/dev/zero", timeout=2).wait)
+            endless = box.start("cat", "/dev/zero", timeout=2)  # which may exceed the bound before the first read
+            pytest.raises((covey.TimedOutError, covey.ResourceError), endless.wait)
 
             process = box.start("cat")
             process.stdout.close()
