@@ -19,7 +19,7 @@ inline std::optional<range_index> find_range_index(const nlohmann::json& frame, 
         const auto is_number = [&index](const char* key) { return json_member(index, key).is_number_integer(); };
         if (!name.is_string() || find_column(columns, name.get<std::string>()) >= 0) continue;
         if (!is_number("start") || !is_number("stop") || !is_number("step")) continue;
-        const range_index found{name.get<std::string>(), index.at("start").get<std::int64_t>(), index.at("step").get<std::int64_t>()};
+        range_index found{name.get<std::string>(), index.at("start").get<std::int64_t>(), index.at("step").get<std::int64_t>()};
         const int128 span = int128{index.at("stop").get<std::int64_t>()} - found.start;
         if (found.step != 0 && (span + found.step - (found.step > 0 ? 1 : -1)) / found.step == rows) return found;
     }
