@@ -113,7 +113,7 @@ int main(int argc, char** argv) {
     for (const auto& [number, both] : times) {
         const std::string name =
             number == 0 ? std::to_string(all.size()) + " queries at scale " + scale + ", geometric mean" : "Q" + std::to_string(number);
-        const bench::goal goal = number == 0 ? bench::goal{bench::goal::kind::ratio_at_most, 1.4} : bench::goal{};
+        const bench::goal goal{bench::goal::kind::ratio_at_most, number == 0 ? 1.0 : 1.5};
         const bench::figure& added = figures.add(bench::compare(name, 2, "s", both.first, both.second, "DuckDB", goal));
         std::printf("%-40s %6.3f s, DuckDB %6.3f s: %.2f x %s\n", name.c_str(), added.ours, added.peer, added.ratio(), added.verdict());
     }
