@@ -278,8 +278,11 @@ def check_text_tables(rng, folder, drivers, _):
         expected = [{"text": row["text"] or ""} for row in rows] if quotes_nulls else rows
         (folder / "result.parquet").unlink(missing_ok=True)
         answer = drivers[0].ask(path, folder / "result.parquet")
-        if names == ["text"] and "csv.delimiter" in answer.get("error", ""):
-            continue  # one column with semicolons or tabs may also be a title above several
+        if names == ["text"] and delimiter == "," and "cannot tell" in answer.get("error", ""):
+            continue  # one column in which most lines have semicolons or tabs may also be a title above several
+        is_table_without_quoting = all(line.count("\t") == len(names) - 1 for line in path.read_text().splitlines())
+        if delimiter == "\t" and is_table_without_quoting and "csv.quoting" in answer.get("error", ""):
+            continue
         assert "error" not in answer, (writer, answer, path.read_text()[:500])
         same(pyarrow.parquet.read_table(folder / "result.parquet").to_pylist(), expected)
 

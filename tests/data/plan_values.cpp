@@ -54,6 +54,10 @@ TEST_CASE_METHOD(fixture, "the extension sets the delimiter of a written file", 
     CHECK_THAT(written("b.tsv", ';'), Contains("0;1"));
 }
 
+TEST_CASE_METHOD(fixture, "one column of a .tsv file may have tabs and commas", "[data]") {
+    CHECK(rows_of(data::read(folder.write("a.tsv", "text\n\"a\tb\"\nc,d\ne,f\n"))) == strings{"a\tb", "c,d", "e,f"});
+}
+
 TEST_CASE_METHOD(fixture, "a CSV column has one type, however its rows are divided into files and samples", "[data]") {
     const strings pool{"", "NA", "5", "-10", "2.5", "007", "XL", "true", "2024-01-02", "2024-01-02 03:04", "0.12345678901234567891", "1e3"};
     covey_test::run_seeds(30, [&](std::uint64_t seed) {

@@ -297,9 +297,9 @@ inline std::optional<bool> find_quoting(const file_head& head, csv_read_options 
     return found.needs_quoting || found.is_broken ? std::optional(found.needs_quoting) : std::nullopt;
 }
 
-/// Returns true for a .tsv file with one column, whose values may have any other delimiter.
-inline bool is_one_tsv_column(const std::string& path, std::string_view text) {
-    return is_tsv(path) && text.find('\t') == npos && text.substr(0, next_line(text, 0)).find_first_of(",;|") == npos;
+/// Returns true for a .tsv file whose first line has no other delimiter. If it has one column, its values may have any.
+inline bool is_tab_separated(const std::string& path, std::string_view text) {
+    return is_tsv(path) && text.substr(0, next_line(text, 0)).find_first_of(",;|") == npos;
 }
 
 /// Returns nothing if the file has no records.
@@ -309,7 +309,7 @@ inline std::optional<sniffed_file> sniff(const input_file& input, csv_read_optio
     const char hint = delimiter_hint(head.text().substr(0, next_line(head.text(), 0)));
     head.skip_to(1 + std::max<std::int64_t>(options.skip_lines, hint == 0 ? 0 : 1), path);
 
-    const char delimiter = options.delimiter != 0 ? options.delimiter : hint == 0 && is_one_tsv_column(path, head.text()) ? '\t' : hint;
+    const char delimiter = options.delimiter != 0 ? options.delimiter : hint == 0 && is_tab_separated(path, head.text()) ? '\t' : hint;
     head_table table = delimiter != 0 ? split_head(head.text(), head.complete(), head.line(), delimiter, options)
                                       : choose_delimiter(head.text(), head.complete(), head.line(), options);
     const bool is_open = table.delimiter == '\t' && !options.quoting.has_value();
