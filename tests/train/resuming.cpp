@@ -75,12 +75,38 @@ task<std::uint64_t> save_once(train::session& run, covey::packed /*with_handle*/
     co_return 0;
 }
 
-TEST_CASE_METHOD(fixture, "a run that has not restored does not replace checkpoints, and handles are not compared", "[train]") {
+TEST_CASE_METHOD(fixture, "a run that has not restored does not replace checkpoints, and other handles are not compared", "[train]") {
     const auto handle = [this] { return covey::packed::from(peers[0].run(covey::put(1))); };
     run(fn<save_once>, handle(), false);
     CHECK_THROWS_WITH(run(fn<save_once>, handle(), false), Contains("call restore()"));
     run(fn<save_once>, handle(), train::may_change(true));
     CHECK(newest().step() == 2);
+}
+
+struct stored_data {
+    covey::object<std::vector<float>> inputs, unused;
+    std::vector<covey::object<std::string>> files;
+};
+task<std::uint64_t> fit_stored(train::session& run, stored_data /*data*/) {
+    const settings how;
+    co_return co_await fit(run, how, 0);
+}
+
+TEST_CASE_METHOD(fixture, "objects among the arguments are compared by their contents", "[train]") {
+    const std::size_t size = GENERATE(std::size_t{3}, std::size_t{300'000});
+    const auto data = [&](float last, const std::vector<std::string>& files) {
+        std::vector<float> inputs(size);
+        inputs.back() = last;
+        stored_data all{peers[0].run(covey::put(inputs)), {}, {}};
+        for (const std::string& each : files) all.files.push_back(peers[0].run(covey::put(each)));
+        return all;
+    };
+    run(fn<fit_stored>, data(1, {"a", "b"}));
+    CHECK_THROWS_WITH(run(fn<fit_stored>, data(2, {"a", "b"})), Contains("argument 1.inputs differs"));
+    CHECK_THROWS_WITH(run(fn<fit_stored>, data(1, {"b", "a"})), Contains("argument 1.files differs"));
+    CHECK_THROWS_WITH(run(fn<fit_stored>, data(1, {"a", "b", ""})), Contains("argument 1.files differs"));
+    CHECK(run(fn<fit_stored>, data(1, {"a", "b"})) == 1);
+    CHECK(run(fn<fit_stored>, train::may_change(data(2, {"a", "b"}), "inputs")) == 2);
 }
 
 struct renamed {

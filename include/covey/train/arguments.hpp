@@ -1,6 +1,7 @@
 // The arguments of a run, which its checkpoints record.
 #pragma once
 
+#include <covey/call/remote.hpp>
 #include <covey/core/error.hpp>
 #include <covey/core/hash.hpp>
 #include <covey/object/object.hpp>
@@ -9,6 +10,7 @@
 
 #include <concepts>
 #include <cstdint>
+#include <ranges>
 #include <span>
 #include <string>
 #include <string_view>
@@ -58,11 +60,17 @@ struct argument_traits<T> {
 /// The function, an argument, or a member of one. Part of the stored format.
 struct recorded_argument {
     std::string name;
-    std::uint64_t digest = 0;  ///< 0 for a value with handles, which differ in each run
+    std::uint64_t digest = 0;  ///< of an object's contents; 0 for a value with other handles, which differ in each run
     std::string text;          ///< only of a number or the function, because other values may be secret
     bool may_change = false;
 };
 using recorded_arguments = std::vector<recorded_argument>;
+
+/// The arguments of a run, before its objects have been read.
+struct argument_record {
+    recorded_arguments all;
+    std::vector<std::pair<std::size_t, task<std::uint64_t>>> objects;  ///< the index of an argument, and the digest of an object in it
+};
 
 /// The demangled name of this type has that of the function.
 template <auto F>
@@ -76,33 +84,55 @@ void mark_changeable(recorded_arguments& all, const std::string& argument, std::
 std::string find_change(std::span<const recorded_argument> stored, std::span<const recorded_argument> now);
 
 template <class T>
-void record_value(recorded_arguments& to, const std::string& name, const T& value) {
+std::uint64_t digest_of(const T& value) {
+    const covey::detail::writing_handles handles(true);
+    byte_buffer bytes;
+    wire::encode(bytes, value);
+    return handles.written().empty() ? fnv1a(as_text(bytes.view())) : 0;
+}
+
+/// The peer that stores the object reads it.
+template <class T>
+task<std::uint64_t> digest_of_contents(object<T> handle) {
+    if (!handle) co_return 0;
+    co_return co_await remote(fn<digest_of<T>>, handle);
+}
+
+template <class T>
+concept object_handle = wire::detail::is_a<T, object>;
+template <class T>
+concept object_range = std::ranges::range<T> && object_handle<std::ranges::range_value_t<T>>;
+
+template <class T>
+void record_value(argument_record& to, const std::string& name, const T& value) {
     if constexpr (std::is_arithmetic_v<T>) {
-        to.push_back(record_number(name, static_cast<long double>(value)));
+        to.all.push_back(record_number(name, static_cast<long double>(value)));
     } else if constexpr (std::is_array_v<T>) {
         for (std::size_t i = 0; i < std::extent_v<T>; ++i) record_value(to, name + "." + std::to_string(i), value[i]);
+    } else if constexpr (object_handle<T>) {
+        record_value(to, name, std::span(&value, 1));
+    } else if constexpr (object_range<T>) {
+        for (const auto& each : value) to.objects.emplace_back(to.all.size(), digest_of_contents(each));
+        to.all.push_back({name, 0, {}});
     } else if constexpr (wire::has_fields<T> && !wire::detail::has_cereal<T> && !std::is_empty_v<T>) {
         wire::for_each_field(value, [&](std::string_view field, const auto& each) { record_value(to, (name + ".").append(field), each); });
     } else {
-        const covey::detail::writing_handles handles(true);
-        byte_buffer bytes;
-        wire::encode(bytes, value);
-        to.push_back({name, handles.written().empty() ? fnv1a(as_text(bytes.view())) : 0, {}});
+        to.all.push_back({name, digest_of(value), {}});
     }
 }
 
 /// `changeable_fields` has a null for each argument that was not given with `may_change`.
 template <auto F, class... Ts>
-recorded_arguments record_arguments(const std::tuple<Ts...>& values, std::span<const std::string_view* const> changeable_fields) {
-    recorded_arguments all{record_function(typeid(function_name<F>))};
+argument_record record_arguments(const std::tuple<Ts...>& values, std::span<const std::string_view* const> changeable_fields) {
+    argument_record record{{record_function(typeid(function_name<F>))}, {}};
     std::size_t index = 0;
     [[maybe_unused]] const auto add = [&](const auto& value) {
         const std::string name = "argument " + std::to_string(index + 1);
-        record_value(all, name, value);
-        if (const std::string_view* const fields = changeable_fields[index++]) mark_changeable(all, name, *fields);
+        record_value(record, name, value);
+        if (const std::string_view* const fields = changeable_fields[index++]) mark_changeable(record.all, name, *fields);
     };
     std::apply([&](const auto&... each) { (add(each), ...); }, values);
-    return all;
+    return record;
 }
 
 }  // namespace detail

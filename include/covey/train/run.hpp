@@ -48,7 +48,7 @@ namespace detail {
 
 using rank_function = portable_function<task<packed>(session&, packed)>;
 /// Checks and copies the options at once.
-task<packed> run_packed(const run_options& options, rank_function function, packed arguments, recorded_arguments recorded);
+task<packed> run_packed(const run_options& options, rank_function function, packed arguments, argument_record recorded);
 
 template <class Function>
 struct training_function {};
@@ -101,7 +101,7 @@ auto run(const run_options& options, covey::detail::fn_t<F> /*function*/, Args&&
     };
     const typename function::arguments arguments = convert(detail::argument_traits<Args>::get(std::forward<Args>(args))...);
     packed encoded = packed::from(arguments);
-    detail::recorded_arguments recorded;
+    detail::argument_record recorded;
     if (!options.checkpoints.empty()) recorded = detail::record_arguments<F>(arguments, changeable_fields);
     const auto run_rank = detail::rank_function::of<&function::template run_rank<F>>();
     return function::unpack(detail::run_packed(options, run_rank, std::move(encoded), std::move(recorded)));

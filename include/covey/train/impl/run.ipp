@@ -149,7 +149,18 @@ inline task<packed> collect_result(std::uint64_t id, task<void> running) {
     co_return std::move(*slot);
 }
 
-COVEY_INLINE task<packed> run_packed(const run_options& options, rank_function function, packed arguments, recorded_arguments recorded) {
+inline task<void> run_job(team_options options, job what, argument_record arguments) {
+    what.recorded = std::move(arguments.all);
+    for (auto& each : arguments.objects) {
+        const std::uint64_t contents = co_await std::move(each.second);
+        std::uint64_t& digest = what.recorded[each.first].digest;
+        digest = hash_combine(digest + 1, contents);
+    }
+    task<void> running = run_team(options, fn<run_rank>, moved(what));
+    co_await std::move(running);
+}
+
+COVEY_INLINE task<packed> run_packed(const run_options& options, rank_function function, packed arguments, argument_record recorded) {
     if (options.keep.last == 0) throw error(errc::bad_argument, "train::run: `keep.last` must be at least 1");
     if (options.stall_timeout < duration::zero()) throw error(errc::bad_argument, "train::run: `stall_timeout` must not be negative");
     job what;
@@ -158,7 +169,6 @@ COVEY_INLINE task<packed> run_packed(const run_options& options, rank_function f
     what.started = std::chrono::duration_cast<std::chrono::microseconds>(std::chrono::system_clock::now().time_since_epoch()).count();
     what.function = std::move(function);
     what.arguments = std::move(arguments);
-    what.recorded = std::move(recorded);
     what.allows_changes = options.allow_changes;
     what.allows_rewind = options.metrics.allow_rewind;
     if (!options.checkpoints.empty()) what.checkpoints = storage::store::open(options.checkpoints);
@@ -169,7 +179,7 @@ COVEY_INLINE task<packed> run_packed(const run_options& options, rank_function f
     what.stall_timeout = options.stall_timeout;
     if (options.team.cores > 1) what.cores = static_cast<unsigned>(std::min(options.team.cores, 1e6));
     const std::uint64_t id = what.id;
-    return collect_result(id, stop_after_saving(id, run_team(options.team, fn<run_rank>, moved(what)), options.stall_timeout));
+    return collect_result(id, stop_after_saving(id, run_job(options.team, std::move(what), std::move(recorded)), options.stall_timeout));
 }
 
 }  // namespace covey::train::detail
