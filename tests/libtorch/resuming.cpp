@@ -133,7 +133,6 @@ TEST_CASE("an option that needs more state can be turned on at a resume", "[libt
 task<void> drop_layer(train::session& run, bool allows_unused) {
     const train::saved_checkpoint saved = co_await run.restore();
     network model;
-    if (saved) model.rare.set_requires_grad(false);
     if (!saved) model.register_parameter("head", pattern(2, 8, 1));
     auto replicas = co_await libtorch::data_parallel::create(run, model, {.shard_parameters = !saved});
     optim::Adam optimizer(replicas.parameters());
@@ -151,10 +150,35 @@ TEST_CASE("a model that lacks a saved tensor is refused, unless the program allo
     };
     CHECK(run(false).empty());
     CHECK_THROWS_WITH(run(false), Contains("has \"model/head\", which the model does not have") && Contains("allow_unused"));
-    const std::string said = run(true);
-    CHECK_THAT(said, Contains("\"model.optimizer/rare\" is frozen now"));
-    CHECK(std::count(said.begin(), said.end(), '\n') == 1);
+    CHECK(run(true).empty());
     CHECK(run(false).empty());
+}
+
+task<void> freeze(train::session& run, bool is_sharded, bool stays_in_optimizer, bool allows_unused) {
+    const train::saved_checkpoint saved = co_await run.restore();
+    network model;
+    if (saved && !stays_in_optimizer) model.rare.set_requires_grad(false);
+    auto replicas = co_await libtorch::data_parallel::create(run, model, {.shard_optimizer = is_sharded});
+    optim::Adam optimizer(replicas.parameters());
+    if (saved) model.rare.set_requires_grad(false);
+    if (saved) co_await replicas.load(saved, optimizer, {.allow_unused = allows_unused});
+    train::checkpoint to(1);
+    replicas.save(to, optimizer);
+    co_await run.save(std::move(to));
+}
+
+TEST_CASE("the optimizer state of a frozen parameter is dropped only if the program allows that", "[libtorch]") {
+    group peers(2);
+    const temporary_directory folder;
+    const bool is_sharded = GENERATE(false, true);
+    const auto run = [&](bool stays_in_optimizer, bool allows_unused) {
+        peers[0].run(train::run(continuing(2, folder.path()), fn<freeze>, is_sharded, stays_in_optimizer, allows_unused));
+    };
+    run(true, false);
+    CHECK_NOTHROW(run(true, false));
+    CHECK_THROWS_WITH(run(false, false), Contains("\"model.optimizer/rare\", whose parameter is frozen") && Contains("allow_unused"));
+    CHECK_NOTHROW(run(false, true));
+    CHECK_NOTHROW(run(false, false));
 }
 
 /// The peers of a test share one generator, so they take turns.

@@ -23,9 +23,10 @@ class session;
 
 namespace covey::libtorch {
 
-/// The options of `load_model`.
+/// The options of `load_model` and `load_optimizer`.
 struct resume_options {
-    bool allow_unused = false;  ///< saved tensors that the model lacks are ignored, so later checkpoints will not have them
+    /// Drops saved tensors that the model lacks, and the saved state of frozen parameters that the optimizer lacks.
+    bool allow_unused = false;
 };
 
 /// Adds each parameter and buffer as the value "NAME/its name". Throws errc::bad_argument, naming it, for one that has NaN and for a
@@ -45,9 +46,9 @@ void save_optimizer(train::checkpoint& to, const torch::nn::Module& model, const
                     bool is_sharded = false, std::string_view name = "optimizer");
 /// Restores the learning rate and the state of each of this optimizer's parameters, however they were grouped or sharded. Other settings
 /// stay as the program has set them. Prints a warning for each setting that differs, which says whose is used. Throws errc::bad_argument
-/// if the parameters of one group had different learning rates. Also warns of the state of parameters that are now frozen.
+/// if the parameters of one group had different learning rates, and for the saved state of a frozen parameter that it does not have.
 task<void> load_optimizer(const train::saved_checkpoint& from, const torch::nn::Module& model, torch::optim::Optimizer& optimizer,
-                          std::string_view name = "optimizer");
+                          std::string_view name = "optimizer", resume_options options = {});
 
 /// Adds the progress of a scheduler. The learning rates are saved with the optimizer. Members of a derived class are not saved. @{
 void save_scheduler(train::checkpoint& to, const torch::optim::LRScheduler& scheduler, std::string_view name = "scheduler");

@@ -292,6 +292,14 @@ COVEY_INLINE task<void> parallel_strategy::load(train::saved_checkpoint from, to
     if (has_owners()) how.has_common_groups = co_await agree(hash_of_rates(*optimizer));
     co_await load_optimizer_with(from, *m_model, *optimizer, optimizer_name, how);
     forget_samples();
+
+    std::vector<std::uint8_t> is_optimized = co_await parameters_in(optimizer);
+    if (has_owners()) co_await m_run->all_reduce(is_optimized, maximum);
+    std::vector<at::Tensor> optimized;
+    for (std::size_t i = 0; i < m_parameters.size(); ++i) {
+        if (is_optimized[i] != 0) optimized.push_back(m_parameters[i]);
+    }
+    if (!options.allow_unused) require_frozen_states_used(from, *m_model, optimizer_name, optimized);
 }
 
 COVEY_INLINE task<tensor_map> parallel_strategy::state_dict(bool copies) {

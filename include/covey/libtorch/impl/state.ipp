@@ -4,7 +4,6 @@
 #include <covey/libtorch/detail/sharded_tensor.hpp>
 #include <covey/libtorch/detail/stored_state.hpp>
 #include <covey/libtorch/detail/stream_order.hpp>
-#include <covey/libtorch/detail/warning.hpp>
 #include <covey/libtorch/state.hpp>
 #include <covey/libtorch/tensor.hpp>
 
@@ -291,19 +290,25 @@ inline task<void> load_all_values(train::saved_checkpoint from, std::string pref
     co_await load_values(std::move(from), std::move(targets));
 }
 
+COVEY_INLINE void require_frozen_states_used(const train::saved_checkpoint& from, const torch::nn::Module& model, std::string_view name,
+                                             const std::vector<at::Tensor>& optimized) {
+    std::unordered_set<const void*> used;
+    for (const at::Tensor& each : optimized) used.insert(each.unsafeGetTensorImpl());
+    const std::set<std::string> stored = stored_below(from, name);
+    std::set<std::string> frozen;
+    for (const named_tensor& each : model_tensors(model, name)) {
+        const bool is_frozen = each.tensor.defined() && !each.tensor.requires_grad();
+        if (is_frozen && stored.contains(each.name) && !used.contains(each.tensor.unsafeGetTensorImpl())) frozen.insert(each.name);
+    }
+    if (frozen.empty()) return;
+    throw error(errc::bad_argument, "load: the checkpoint has the optimizer state " + list_of(frozen) +
+                                        ", whose parameter is frozen now and not in the optimizer; freeze it after loading, or pass "
+                                        "{.allow_unused = true} to drop that state");
+}
+
 COVEY_INLINE task<void> load_optimizer_with(const train::saved_checkpoint& from, const torch::nn::Module& model,
                                             torch::optim::Optimizer& optimizer, std::string_view name, restore_options how) {
-    std::vector<named_tensor> parameters = optimizer_parameters(model, optimizer, name);
-    if (how.reports && from) {
-        const std::set<std::string> stored = stored_below(from, name);
-        std::set<std::string> frozen;
-        for (const named_tensor& each : model_tensors(model, name)) {
-            if (stored.contains(each.name) && each.tensor.defined() && !each.tensor.requires_grad()) frozen.insert(each.name);
-        }
-        for (const named_tensor& each : parameters) frozen.erase(each.name);
-        if (!frozen.empty()) warn("load: " + list_of(frozen) + " is frozen now, so its optimizer state starts anew if it is trained again");
-    }
-    return load_states(from, &optimizer, std::move(parameters), std::string(name), how);
+    return load_states(from, &optimizer, optimizer_parameters(model, optimizer, name), std::string(name), how);
 }
 
 /// Returns whether the values may be saved, on their device, or nothing if they always may. Constants such as attention masks may hold
@@ -445,7 +450,10 @@ COVEY_INLINE void save_optimizer(train::checkpoint& to, const torch::nn::Module&
 }
 
 COVEY_INLINE task<void> load_optimizer(const train::saved_checkpoint& from, const torch::nn::Module& model,
-                                       torch::optim::Optimizer& optimizer, std::string_view name) {
+                                       torch::optim::Optimizer& optimizer, std::string_view name, resume_options options) {
+    std::vector<at::Tensor> optimized;
+    for (const auto& group : optimizer.param_groups()) optimized.insert(optimized.end(), group.params().begin(), group.params().end());
+    if (!options.allow_unused) detail::require_frozen_states_used(from, model, name, optimized);
     return detail::load_optimizer_with(from, model, optimizer, name, {});
 }
 
