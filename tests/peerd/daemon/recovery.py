@@ -149,13 +149,12 @@ def other_storage():
     Path("storage").mkdir()
     assert "not the cluster's shared one" in admin("submit", "--volume", "data=data", "true", code=1)
     until(lambda: admin.json("state")[0]["limits"], lambda limits: any("--storage" in each for each in limits))
-    ran = admin.result("submit", "echo", "ran")
-    assert ran.stdout == "ran\n" and "will not see this job's durable state" in ran.stderr, ran
+    assert admin("submit", "printenv", "COVEY_JOB_STORAGE").startswith("/dev/null/is-not-the-shared-one")
     assert "one is left out: the --storage" in admin.result("volume", "list").stderr
     Path("storage").rename("mount-point")
     Path("mounted").rename("storage")
     assert admin("submit", "--volume", "data=data", "cat", "data/file") == "text\n"
-    assert "warning" not in admin.result("submit", "true").stderr
+    assert admin("submit", "printenv", "COVEY_JOB_STORAGE") == f"{Path('storage').absolute()}\n"
 
 
 def absent_daemons():

@@ -97,17 +97,17 @@ TEST_CASE("mistakes on the command line are named") {
     }
 }
 
-TEST_CASE_METHOD(state_cluster, "a job's children die with its daemon, and a change of its storage is reported", "[timeout=300]") {
+TEST_CASE_METHOD(state_cluster, "a job's children die with its daemon, and it does not go on in another storage", "[timeout=300]") {
     storage.clear();
     add({"--job-lease", "120"});
-    REQUIRE(run(0, "submit", {"-d", "--id", "a", "sh", "-c", "sh -c 'echo pid $$; exec sleep 280'; :"}).code == 0);
+    REQUIRE(run(0, "submit", {"-d", "--id", "a", "sh", "-c", "echo $COVEY_JOB_STORAGE; sh -c 'echo pid $$; exec sleep 280'; :"}).code == 0);
     const pid_t grandchild = std::stoi(begin(0, "logs", {"-f", "a"}).expect("pid ", 60s));
     daemons[0].running->signal(SIGKILL);
     CHECK(all_gone({grandchild}, 60s));
 
     kill(0);
     start(0, {"--storage", files.file("./shared/")});
-    CHECK(comes_true([&] { return has(run(0, "logs", {"a"}).err, "will RUN AGAIN"); }));
+    CHECK(comes_true([&] { return has(run(0, "logs", {"a"}).out, "/dev/null/is-on-daemon-d0@"); }));
     CHECK(run(0, "stop", {"a"}).code == 0);
     CHECK(run(0, "wait", {"a"}).code == 143);
     kill(0);

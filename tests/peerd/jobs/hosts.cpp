@@ -172,6 +172,23 @@ TEST_CASE_METHOD(state_cluster, "a daemon without a link to the leader runs jobs
     CHECK(is_listed(cut_off, "a", "succeeded"));
 }
 
+TEST_CASE_METHOD(state_cluster, "a durable job that has left its storage repeats no step, and continues in a copy", "[timeout=400]") {
+    storage.clear();
+    add({"--job-lease", "120"});
+    const words job{"--id", "a", program("nightly"), "--parts", "2", "--gate", files.file("gate"), "--trace", files.file("trace")};
+    begin(0, "submit", job).expect("ran publish", 120s);
+    kill(0);
+    files.write("gate", "");
+    start(0, {"--storage", files.file("shared")});
+    CHECK(run(0, "wait", {"a"}).code == 1);
+    CHECK_THAT(run(0, "logs", {"a"}).err, Contains("no durable location") && Contains("is-on-daemon-d0"));
+
+    std::filesystem::copy(files.file("d0/storage"), files.file("shared"), std::filesystem::copy_options::recursive);
+    CHECK(run(0, "submit", words{"--resume"} + job).code == 0);
+    const std::string trace = text_of_file(files.file("trace"));
+    CHECK(trace.rfind("ran list") == 0);
+}
+
 TEST_CASE_METHOD(state_cluster, "workers that outlast a successful job are not logged as crashed", "[timeout=400]") {
     add({"--job-lease", "120"});
     // The shell of a worker stays until the daemon kills it.

@@ -222,6 +222,17 @@ TEST_CASE_METHOD(queue_scene, "an array keeps the reason of a refusal while its 
     CHECK(job("sweep").reason == "cannot start on d1: full");
 }
 
+TEST_CASE_METHOD(queue_scene, "the tasks of an array use one default storage") {
+    add_host(1);
+    add_host(1);
+    job_spec sweep = make_spec("sweep", 1);
+    sweep.settings.array.tasks = "1-10";
+    REQUIRE(submit(sweep));
+    REQUIRE(job("sweep+1").shares.at(0).daemon == 1);
+    CHECK_FALSE(job("sweep+1").spec.settings.history.left_storage);
+    CHECK(job("sweep+2").spec.settings.history.left_storage == "d1@1");
+}
+
 /// What the running jobs hold, and until when at most.
 struct queue_model {
     struct holding {

@@ -21,7 +21,7 @@ struct scene {
         job.spec.settings = settings;
         job.spec.needs.gpus = gpus;
         job.spec.priority = priority;
-        job.spec.max_restarts = 1;
+        job.spec.max_restarts = restarts;
         job.submitted_ms = ++now_ms;
         active[active_jobs_prefix + id] = {1, encode_job(job)};
         plan();
@@ -50,6 +50,7 @@ struct scene {
     std::vector<host_report> hosts;
     job_resources needs;  // of the next job, besides its GPUs
     job_settings settings;
+    std::uint32_t restarts = 1;
     record_map active;
     std::map<std::string, job_record> jobs;
     std::int64_t now_ms = 0;
@@ -65,6 +66,7 @@ TEST_CASE_METHOD(scene, "a job that a closing daemon has not started moves witho
     CHECK(jobs["a"].phase == job_phase::running);
     CHECK(jobs["a"].shares.at(0).daemon != first);
     CHECK(jobs["a"].requeues == 0);
+    CHECK_FALSE(jobs["a"].spec.settings.history.left_storage);
 }
 
 TEST_CASE_METHOD(scene, "replicas spread when they can, and leave no record") {
@@ -155,8 +157,31 @@ TEST_CASE_METHOD(scene, "a job leaves a silent daemon only after its lease and t
     plan();
     CHECK(jobs["a"].shares.at(0).daemon == 2);
     CHECK(jobs["a"].restarts == 0);
-    CHECK(jobs["a"].spec.settings.history.left_storage == "d1");
+    CHECK(jobs["a"].spec.settings.history.left_storage == "d1@1");
     CHECK(jobs["a"].spec.settings.history.daemons.at("1") == "d1");
+}
+
+TEST_CASE_METHOD(scene, "a job that has left its default storage is marked until it is back on that very daemon") {
+    restarts = 9;
+    submit("a", 1, 0);
+    hosts.push_back(hosts.at(0));
+    hosts[2].daemon = 3;  // with the same name
+    const auto restart_on = [&] {
+        exit("a", 1);
+        now_ms += 4000;
+        plan();
+        REQUIRE(jobs["a"].phase == job_phase::running);
+        return jobs["a"].shares.at(0).daemon;
+    };
+    hosts[0].has_fault = hosts[2].has_fault = true;
+    CHECK(restart_on() == 2);
+    CHECK(jobs["a"].spec.settings.history.left_storage == "d1@1");
+    std::swap(hosts[1].has_fault, hosts[2].has_fault);
+    CHECK(restart_on() == 3);
+    CHECK(jobs["a"].spec.settings.history.left_storage == "d1@1");
+    hosts[0].has_fault = false;
+    CHECK(restart_on() == 1);
+    CHECK_FALSE(jobs["a"].spec.settings.history.left_storage);
 }
 
 TEST_CASE_METHOD(scene, "a job neither spreads nor moves to a daemon with another storage") {

@@ -40,9 +40,9 @@ struct daemon_census {
         }
         if (storages.size() < 2) return;
         if (storages.count("") == storages.size()) {
-            warn("each daemon has its own default storage, so a job that moves repeats its durable steps; give all the same --storage");
+            warn("each daemon has its own default storage, so durable jobs cannot move or spread; give all the same --storage");
         } else if (storages.count(*storages.begin()) != storages.size()) {
-            warn("the daemons differ in --storage, so jobs cannot move or spread freely, or repeat their durable steps; give all the same");
+            warn("the daemons differ in --storage, so jobs cannot move or spread freely; give all the same");
         }
     }
 };

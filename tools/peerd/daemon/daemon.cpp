@@ -238,7 +238,7 @@ private:
         co_await m_sharing.add_user_folders(spec, *m_apps, launch);
         m_functions->add_to_replica(spec, launch);
         m_logins->add_to_job(spec, launch);
-        if (spec.settings.volumes.empty() && spec.settings.outputs.empty()) co_await warn_of_storage_fault(launch);
+        co_await withhold_wrong_storage(spec, launch);
         co_await m_volumes.mount(spec, order, launch, *m_tasks);
         if (is_replica_id(spec.id)) co_await m_apps->replicas().add_files(spec, launch);
         co_await add_workspace(m_files.store(), spec.program, launch);

@@ -265,11 +265,6 @@ covey::task<void> job_runner::launch(attempt& each) {
         std::string folder = options.folder->path();
         co_await prepare_batch(each, *processes, std::move(folder));
     }
-    if (const auto& left = spec.settings.history.left_storage; left && each.has_main()) {
-        std::string warning = "warning: the last start used the default storage of daemon " + *left + ". Unless " + m_setup.identity.name +
-                              " now has that folder, its durable steps will RUN AGAIN; give all daemons the same --storage";
-        co_await add_to_log(each, std::move(warning));
-    }
     const std::lock_guard lock(m_mutex);
     if (steady_ms() >= m_lease_end) expire();
     if (each.is_over()) co_return;

@@ -160,10 +160,14 @@ void note_crowding(std::vector<host_capacity>& hosts, const job_spec& replica, c
     for (host_capacity& each : hosts) each.crowding = crowding[each.host->daemon];
 }
 
+std::string name_default_storage(const std::string& name, daemon_id daemon) { return name + "@" + std::to_string(daemon); }
+
 std::vector<job_share> place_job(const std::vector<host_capacity>& hosts, const job_record& job) {
-    const daemon_id home = job.spec.settings.history.storage || job.shares.empty() ? 0 : job.shares[0].daemon;
+    const job_history& history = job.spec.settings.history;
+    daemon_id home = history.storage || job.shares.empty() ? 0 : job.shares[0].daemon;
     std::map<std::string, std::vector<host_capacity>> groups;
     for (const host_capacity& each : hosts) {
+        if (home != 0 && history.left_storage == name_default_storage(each.host->name, each.host->daemon)) home = each.host->daemon;
         if (may_use_storage(job, each.host->storage)) groups[each.host->storage].push_back(each);
     }
     std::vector<job_share> best;

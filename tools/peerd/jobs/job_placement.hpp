@@ -30,6 +30,8 @@ void reserve_shares(std::vector<host_capacity>& hosts, const job_record& job);
 /// Spreads the replicas of one build of an app over the daemons.
 void note_crowding(std::vector<host_capacity>& hosts, const job_spec& replica, const std::vector<job_record>& jobs);
 
+/// Returns the value of `job_history::left_storage` for a daemon. Its name alone would also match a daemon that has replaced it.
+std::string name_default_storage(const std::string& name, daemon_id daemon);
 /// Places a job on daemons with the same --storage, and on no others once it has started with one. A job that has used a daemon's default
 /// storage returns to that daemon if it can. Returns no shares unless `job_spec::peers` fit. A range of ranks gets as many as fit.
 std::vector<job_share> place_job(const std::vector<host_capacity>& hosts, const job_record& job);

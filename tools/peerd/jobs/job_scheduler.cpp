@@ -24,7 +24,7 @@ std::string cannot_start_reason(const job_share& share, const std::string& cause
     return make_reason(reason_kind::cannot_start, share.name + ": " + cause);
 }
 
-/// A first start that was refused leaves no storage that the job would be tied to.
+/// A first start that has not taken place leaves no storage that the job would be tied to.
 void forget_first_start(job_record& job) {
     if (!job.spec.settings.history.daemons.empty()) return;
     job.shares.clear();
@@ -282,7 +282,7 @@ void job_scheduler::follow(job_record& job, time now, std::int64_t wall_ms) cons
     if (will_never_start(job, job.shares[0])) {
         if (!job.stopped_by.empty()) return finish_stopped_job(job, wall_ms);
         job.phase = job_phase::queued;  // it has not started there and never will, so this is no requeue
-        return;
+        return forget_first_start(job);
     }
     if (std::string why = why_lost(job, job.shares[0], now); !why.empty()) requeue(job, std::move(why), wall_ms);
 }

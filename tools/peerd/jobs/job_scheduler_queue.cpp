@@ -38,11 +38,16 @@ constexpr std::int64_t refusal_pause_ms = 30'000;
 /// Call it before the job's shares are replaced by those of a start whose main peer is on `main`.
 void note_job_history(job_record& job, const host_report& main) {
     job_history& history = job.spec.settings.history;
-    history.left_storage.reset();
-    const bool had_default = !job.shares.empty() && !history.storage;
-    if (had_default && (job.shares[0].daemon != main.daemon || !main.storage.empty())) history.left_storage = job.shares[0].name;
+    const bool had_default = !job.shares.empty() && !history.storage && !is_replica_id(job.spec.id);
+    if (had_default && !history.left_storage) history.left_storage = name_default_storage(job.shares[0].name, job.shares[0].daemon);
+    if (main.storage.empty() && history.left_storage == name_default_storage(main.name, main.daemon)) history.left_storage.reset();
     if (!main.storage.empty()) history.storage = main.storage;
     for (const job_share& share : job.shares) note_earlier_daemon(job.spec, share);
+}
+
+/// The tasks of an array have one durable location, so a default storage serves only the batches on the first daemon.
+void note_array_storage(job_history& history, const host_report& daemon) {
+    if (daemon.storage.empty() && !history.left_storage) history.left_storage = name_default_storage(daemon.name, daemon.daemon);
 }
 
 std::string describe_needs(const job_spec& spec) {
@@ -268,6 +273,7 @@ void job_scheduler::start_queued(std::vector<job_record>& jobs, volume_queue& vo
             volumes.add_started(*job, *job);
             continue;
         }
+        note_array_storage(job->spec.settings.history, m_hosts.at(shares[0].daemon).report);
         job_record& batch = jobs.emplace_back(make_batch(*job));
         note_earlier_daemon(job->spec, shares[0]);
         start(batch, std::move(shares), round);

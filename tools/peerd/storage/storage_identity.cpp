@@ -2,7 +2,9 @@
 
 #include <peerd/hosting/launch_options.hpp>
 #include <peerd/jobs/job_service.hpp>
+#include <peerd/storage/journals.hpp>
 #include <peerd/storage/storage_access.hpp>
+#include <peerd/storage/user_storage.hpp>
 
 #include <covey/core/hash.hpp>
 #include <covey/sched/blocking.hpp>
@@ -28,6 +30,14 @@ std::string read_storage_id(covey::storage::backend& storage, bool creates) {
     }
     const std::string_view text = found ? covey::as_text(covey::bytes_view(*found)) : std::string_view();
     return std::string(text.substr(0, text.find('\n')));
+}
+
+/// Blocks.
+bool has_journals(own_storage& storage, const job_spec& spec) {
+    if (!storage.exists()) return false;
+    const storage_key folder{false, journal_name(spec), "/"};
+    if (owner_in(spec.id).empty()) return !storage.backend()->list(folder.folder() + folder.rest).empty();
+    return !apply_to_user_journals(storage, remote_storage::operation::list, folder, folder.folder()).keys.empty();
 }
 
 }  // namespace
@@ -58,18 +68,21 @@ covey::task<std::string> find_storage_fault(bool records_it) {
         " into its file " + storage_id_file;
 }
 
-covey::task<void> warn_of_storage_fault(const launch_options& launch) {
-    if (!launch.log) co_return;
-    std::string fault;
+covey::task<void> withhold_wrong_storage(const job_spec& spec, launch_options& launch) {
+    std::string cause;
+    if (const auto& left = spec.settings.history.left_storage) {
+        bool is_copied = false;
+        const auto look = [&, &storage = state_service<own_storage>()] { is_copied = has_journals(storage, spec); };
+        co_await covey::blocking(look);
+        if (!is_copied) cause = "is-on-daemon-" + *left;
+    }
     try {
-        fault = co_await find_storage_fault(false);
+        const std::string fault = co_await find_storage_fault(false);
+        if (!fault.empty()) cause = "is-not-the-shared-one--see-peerd-state";
     } catch (const std::exception&) {
         // The records or the storage cannot be read now. A job that needs them fails with that cause.
     }
-    const auto warn = [&] {
-        launch.log("warning: other machines will not see this job's durable state, nor its files in COVEY_JOB_STORAGE: " + fault);
-    };
-    if (!fault.empty()) co_await covey::blocking(warn);
+    if (!cause.empty()) launch.variables.push_back("COVEY_JOB_STORAGE=/dev/null/" + cause);
 }
 
 }  // namespace peerd

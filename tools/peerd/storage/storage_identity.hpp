@@ -9,6 +9,7 @@
 
 namespace peerd {
 
+struct job_spec;
 struct launch_options;
 
 /// The hash of the directory's path follows.
@@ -18,7 +19,8 @@ inline constexpr const char* storage_ids_prefix = "storage-id/";
 /// it becomes the recorded one if there is none.
 covey::task<std::string> find_storage_fault(bool records_it);
 
-/// A launch step. A job without volumes may not need the storage at all, so it runs, and its log gets a warning.
-covey::task<void> warn_of_storage_fault(const launch_options& launch);
+/// A launch step. If this daemon's storage has a fault, or lacks what earlier starts of the job may have stored, COVEY_JOB_STORAGE becomes a
+/// path that says so and can hold no files. A job that needs no storage still runs.
+covey::task<void> withhold_wrong_storage(const job_spec& spec, launch_options& launch);
 
 }  // namespace peerd

@@ -32,9 +32,9 @@ job_identity current_job() {
         throw error(errc::bad_argument, "no durable location: set `location` in the options, or start the program with `peerd submit`");
     }
     if (location.starts_with("/dev/null/")) {
-        throw error(errc::bad_argument,
-                    "no durable location: this job runs on a worker, whose disk is lost with it; start all daemons with the same "
-                    "`peerd up --storage`, or set `location` in the options");
+        throw error(errc::bad_argument, "no durable location: this daemon does not have the job's storage (COVEY_JOB_STORAGE is " +
+                                            std::string(location) + "); run the job on a daemon that has it, start all daemons with " +
+                                            "the same `peerd up --storage`, or set `location` in the options");
     }
     job_identity job{storage::store::open(location), std::string(id), 0, 0, std::string(id)};
     if (const std::string_view instance = variable("COVEY_JOB_INSTANCE"); !instance.empty()) {
