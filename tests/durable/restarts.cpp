@@ -144,7 +144,7 @@ TEST_CASE_METHOD(fixture, "a caught failure and the order within a serialize fun
     CHECK(durable::type_names<point>().empty());
 }
 
-TEST_CASE("state, workflows and collections refuse a directory that another peer does not share", "[waits]") {
+TEST_CASE("state, workflows, collections and volumes refuse a directory that another peer does not share", "[waits]") {
     const covey_test::temporary_directory folder;
     const std::string own = folder.file("own"), other = folder.file("other"), shared = folder.file("shared");
     const std::string address = "127.0.0.1:" + std::to_string(covey_test::free_port()), program = covey_test::program("durable_opener");
@@ -158,7 +158,7 @@ TEST_CASE("state, workflows and collections refuse a directory that another peer
     const covey_test::process worker = start_in(other, {"--covey-serve", "--covey-join", address});
     CHECK(main.wait(covey_test::limit(60s)) == 0);
     INFO(main.err());
-    CHECK(main.out() == "refused refused refused refused opened\nopened opened opened opened opened\n");
+    CHECK(main.out() == "refused refused refused refused refused opened opened\nopened opened opened opened opened opened opened\n");
     CHECK_THAT(main.err(), Contains("has its own " + fs::canonical(other).string() + "/relative"));
     for (const auto& each : fs::recursive_directory_iterator(folder.path())) CHECK_THAT(each.path().string(), !Contains("/probe-"));
 }

@@ -64,6 +64,8 @@ struct volume_options {
     option_text location{};
     /// The local directory in which the mount creates its folder. Empty: the directory for temporary files.
     option_text scratch{};
+    /// Accepts a directory that other peers of the job do not share. On another host, the volume then starts empty.
+    bool allow_unshared = false;
 };
 static_assert(std::is_trivially_destructible_v<volume_options>);
 

@@ -27,6 +27,8 @@ covey::task<void> start(covey::peer& self) {
         co_await report(durable::state<int>::open("state", options), " ");
         co_await report(durable::dict<int, int>::open("dict", options), " ");
         co_await report(durable::queue<int>::open("queue", options), " ");
+        co_await report(durable::volume::mount("volume", {.location = location}), " ");
+        co_await report(durable::volume::mount("own", {.location = location, .allow_unshared = true}), " ");
         co_await report(durable::state<int>::open("own", own), "\n");
     }
 }

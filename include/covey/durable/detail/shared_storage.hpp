@@ -19,7 +19,9 @@ struct journal_request {
     std::optional<std::string> shared_location;  ///< as in the options; nothing: it need not be shared
 };
 
-/// As `resolve`. Throws storage::storage_error if a peer that answers has another directory at that location.
+/// Throws storage::storage_error if a peer that answers has another directory at this location, which is empty for the job's.
+task<void> require_shared(std::string location);
+/// As `resolve`, after that check.
 task<journal_place> resolve_shared(const journal_request* request);
 
 }  // namespace covey::durable::detail

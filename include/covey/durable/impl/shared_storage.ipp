@@ -63,6 +63,8 @@ task<std::string> ask_peer(peer_id peer, std::string location, std::string key, 
     }
 }
 
+}  // namespace
+
 task<void> require_shared(std::string location) {
     const task_context& here = co_await get_context();
     if (simulated_system::current() != nullptr || here.peer == nullptr) co_return;
@@ -88,8 +90,6 @@ task<void> require_shared(std::string location) {
     throw storage::storage_error("cannot keep durable data in " + directory + ": another peer of this job has its own " + *other + "; " +
                                  remedy + ", or set `allow_unshared` if only this host will ever open it");
 }
-
-}  // namespace
 
 journal_request::journal_request(const open_options& options, std::string_view folder) : address(locate(options, folder)) {
     if (!options.allow_unshared) shared_location.emplace(options.location);

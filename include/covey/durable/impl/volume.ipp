@@ -1,4 +1,5 @@
 #include <covey/durable/detail/location.hpp>
+#include <covey/durable/detail/shared_storage.hpp>
 #include <covey/durable/detail/support.hpp>
 #include <covey/durable/detail/volume_rules.hpp>
 #include <covey/durable/detail/volume_transfer.hpp>
@@ -22,8 +23,8 @@ namespace detail {
 
 class mount_state {
 public:
-    mount_state(job_identity job, std::string_view name, std::string_view scratch)
-        : m_job(std::move(job)), m_name(name), m_scratch(scratch), m_store(store_of(name)) {}
+    mount_state(job_identity job, std::string_view name, const volume_options& options)
+        : m_job(std::move(job)), m_name(name), m_options(options), m_store(store_of(name)) {}
     mount_state(const mount_state&) = delete;
     mount_state& operator=(const mount_state&) = delete;
     ~mount_state() {
@@ -40,6 +41,8 @@ public:
             if (other.version() != 0) earlier = co_await other.files_at(versioned->version);
             if (earlier) m_store = std::move(other);
         }
+        // Only for a new volume, because the check writes, and an existing one may be in a read-only directory.
+        if (m_store.version() == 0 && !m_options.allow_unshared) co_await require_shared(std::string(m_options.location));
         co_await m_store.require_finished();
         co_await m_store.register_user();
         const std::function<void()> create = [this] { create_folder(); };
@@ -107,7 +110,8 @@ private:
     }
 
     void create_folder() try {
-        const std::filesystem::path base = m_scratch.empty() ? std::filesystem::temp_directory_path() : std::filesystem::path(m_scratch);
+        const std::string_view scratch = m_options.scratch;
+        const std::filesystem::path base = scratch.empty() ? std::filesystem::temp_directory_path() : std::filesystem::path(scratch);
         std::filesystem::create_directories(base);
         std::string outer = std::filesystem::canonical(base) / "covey-volume-XXXXXX";
         if (::mkdtemp(outer.data()) == nullptr) throw_file_error("create", outer);
@@ -206,7 +210,8 @@ private:
     }
 
     const job_identity m_job;
-    const std::string m_name, m_scratch;
+    const std::string m_name;
+    const volume_options m_options;
     std::string m_outer, m_path;
     util::descriptor m_folder;
     transfer_progress m_progress;
@@ -223,7 +228,7 @@ private:
 task<volume> volume::mount(std::string_view name, const volume_options& options) {
     detail::job_identity job =
         options.location.empty() ? detail::current_job() : detail::job_identity{storage::store::open(options.location), {}, 0, 0, {}};
-    return load(std::make_shared<detail::mount_state>(std::move(job), name, options.scratch));
+    return load(std::make_shared<detail::mount_state>(std::move(job), name, options));
 }
 
 task<volume> volume::load(std::shared_ptr<detail::mount_state> state) {
