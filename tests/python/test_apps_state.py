@@ -200,6 +200,11 @@ with app.run(isolated=True):
 print("shared", file=sys.stderr)
 with app.run():
     assert len(orders) == 2
+    import os, pytest
+    os.environ["COVEY_JOB_ID"] = "outer"
+    with pytest.raises(covey.Error, match="could belong to this job or to the app"):
+        covey.durable.Queue("orders").push("for the functions")
+    del os.environ["COVEY_JOB_ID"]
 """
     isolated, shared = script(SHOP + text).stderr.split("shared\n")
     assert "covey: warning" not in isolated and "this run uses the queues and dictionaries of the deployed app shop" in shared

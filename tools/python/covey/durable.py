@@ -16,7 +16,6 @@ from ._apps.app_state import replica_prefixes, running_apps
 from ._apps.captures import Captures, as_names
 from ._apps.digest import digest_of, name_of
 from ._apps.directories import give_identity, identity_of
-from ._apps.notices import warn_once
 from ._apps.options import check_count, check_name
 from ._apps.sidecar import Field, Operation, sidecar, values_of
 from ._apps.uncommitted import commit_before_record
@@ -277,10 +276,11 @@ class _Collection:
                 remedy = "use a shared directory or S3" if self._location else "start all daemons with the same `--storage`"
                 raise Error(f"{self.name} was sent from a process with another {directory} than this one; {remedy}", "bad_argument")
             self._identity = ""
-        if not self._location and running_apps and "COVEY_JOB_ID" not in os.environ:
-            return app_state.request_of_replica(self._kind, (self.name, *self._options), verb, arguments, timeout)
         if not self._location and running_apps:
-            warn_once([f"{self.name} belongs to this job, and the functions of `app.run()` have their own; give it a location to share it"])
+            if "COVEY_JOB_ID" in os.environ:
+                remedy = "give it a location, or use the job's outside of that block"
+                raise Error(f"{self.name} could belong to this job or to the app of `app.run()`; {remedy}", "bad_argument")
+            return app_state.request_of_replica(self._kind, (self.name, *self._options), verb, arguments, timeout)
         where = self._location or (app_state.location() if replica_prefixes else "")
         return app_state.request_here(self._kind, (where, self.name, *self._options), verb, arguments, timeout)
 
