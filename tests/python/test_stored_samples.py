@@ -1,4 +1,4 @@
-"""What earlier releases have stored keeps opening. The samples are frozen; `record` and APP made them."""
+"""What earlier releases have stored keeps opening. The samples are frozen; `record`, `record_captures` and APP made them."""
 
 import dataclasses
 import shutil
@@ -49,6 +49,36 @@ def test_durable_values_and_the_digests_of_arguments_of_version_1():
     assert record(location) == ARGUMENTS and not calls
     assert dict(covey.durable.Dict("parts", str(location))) == {"one": Part({"a", "b"})}
     assert covey.durable.Queue("numbers", str(location)).pop(timeout=0).value == (1, 2.5)
+
+
+class Shop:
+    def __init__(self, currency):
+        self.currency = currency
+
+    def invoice(self):
+        calls.append("invoice")
+        return self.currency
+
+
+def record_captures(location, rate, currency):
+    def charge():
+        calls.append("charge")
+        raise KeyError("declined")
+
+    with covey.durable.Workflow(location) as workflow:
+        price = workflow.step("price", lambda count=2: count * rate)
+        with pytest.raises(KeyError, match="declined"):
+            workflow.step("charge", charge)
+        return price, workflow.step("invoice", Shop(currency).invoice)
+
+
+def test_captured_values_and_a_caught_failure_of_version_1():
+    location = shutil.copytree(SAMPLES / "captures-1", "copy")
+    assert record_captures(location, 0.5, "EUR") == (1.0, "EUR") and not calls
+    with pytest.raises(covey.SuspendedError, match="rate"):
+        record_captures(location, 0.25, "EUR")
+    with pytest.raises(covey.SuspendedError, match=r"self\.currency"):
+        record_captures(location, 0.5, "CHF")
 
 
 @pytest.mark.usefixtures("cluster")
