@@ -3,7 +3,8 @@
 import covey
 import pytest
 from app_support import cluster, deploy, home  # noqa: F401
-from support import PEERD, PYTHON_FOR_CPP, run, script, write
+from covey._control import Client
+from support import LIMIT_S, PEERD, PYTHON_FOR_CPP, run, script, write
 
 pytestmark = [pytest.mark.unsanitized, pytest.mark.usefixtures("cluster")]
 
@@ -64,3 +65,10 @@ def test_each_firing_of_a_schedule_sees_the_latest_version():
     for name, seen in (("b", "a b\n"), ("c", "a b c\n")):
         covey.Volume("vol").write(name, b"")
         assert seen in run(PEERD, "schedule", "run", "--force", "timed.report").stdout
+
+    # A replica that has started without a call, as after its daemon's restart.
+    run(PEERD, "app", "scale", "timed.report", "--min", "1")
+    Client(PEERD).commit("app.reload", "timed.report")
+    Client(PEERD).wait_for_app("timed.report", "running", LIMIT_S)
+    covey.Volume("vol").write("d", b"")
+    assert "a b c d\n" in run(PEERD, "schedule", "run", "--force", "timed.report").stdout

@@ -51,7 +51,6 @@ class Service:
     is_run: bool
     follows_volumes: bool  # each firing of its schedule needs their latest version
     retries: bool  # it repeats calls after exceptions
-    began: float = dataclasses.field(default_factory=time.time)
     key: str = dataclasses.field(default_factory=lambda: os.environ[KEY_SECRET])
     token: str = dataclasses.field(default_factory=token_in)
 
@@ -208,7 +207,7 @@ class _Request(http.server.BaseHTTPRequestHandler):
         service = self.server.service
         if "pickle" not in self._checked(body):
             raise Refusal(403, "only the owner's schedule gets the output of a call")
-        if service.follows_volumes and service.workers.has_had_work and 1000 * service.began < fired_ms:
+        if service.follows_volumes and 1000 * host.this.loaded_at < fired_ms:
             self.server.retire()
         call = self._admitted(body)
 
