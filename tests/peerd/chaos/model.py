@@ -1,6 +1,7 @@
 """Judges the runs that the witness has seen, and the states that peerd reports, by what was asked for."""
 
 import errno
+import itertools
 import math
 import re
 
@@ -67,6 +68,18 @@ def check_starts(history, job):
             history.expect(at_once <= job.values["--parallel"], "options", f"{at_once} tasks of {job.key} have run at once")
 
 
+def check_turns(history, jobs):
+    """Without faults, the writers of an attached volume are on one host, and an exclusive one is alone."""
+    runs = [(job, run) for job in jobs if job.folder() for run in job.runs if run.code is not None]
+    for (job, run), (other, its) in itertools.permutations(runs, 2):
+        if job is other or job.volume != other.volume or not run.begin < its.begin < run.end or history.had_fault(min(job.begin, other.begin)):
+            continue
+        mounts = job.values["--volume"] + other.values["--volume"]
+        may_spread = ":shared" in mounts or bool({"--ranks", "--peers", "--max-peers"} & (job.names | other.names))
+        is_right = ":exclusive" not in mounts and (may_spread or run.host == its.host)
+        history.expect(is_right, "two writers", f"{job.key} on {run.host} has run beside {other.key} on {its.host}, with {mounts}")
+
+
 def check_output(history, job, out, err):
     """Takes all output of a job that has succeeded. A start that was killed may have printed a part of its own."""
     texts = dict.fromkeys(job.units, "")
@@ -107,6 +120,8 @@ def cause_of_failure(history, job, record):
         return "its client" if job.may_be_stopped or history.had_fault(job.begin) else None
     if "--requeues" in job.names and history.had_fault(job.begin) and (code == 137 or job.is_array):
         return "its lost hosts"
+    if job.values.get("--volume", "").endswith(":shared") and "another host has changed" in reason and history.had_fault(0):
+        return "a lost writer of its folder, which has committed after all"
     lacked_space = any(run.code == errno.ENOSPC for run in job.runs) or any(word in reason for word in ("space", "disk", "room"))
     if history.had_fault(job.begin, what="full_disk") and lacked_space:
         return "a full disk"

@@ -29,7 +29,7 @@ PLACEMENT = {
     "--stop-grace": lambda r, p: r.choice([0, 2]),
     "--env": lambda r, p: f"WORDS={p.key} $x 'y'",
     "--secret": lambda r, p: "SECRET",
-    "--volume": lambda r, p: f"{p.volume}={r.choice(['data', 'data', 'deep/data', '~/data'])}",
+    "--volume": lambda r, p: f"{p.volume}={r.choice(['data', 'data', 'deep/data', '~/data'])}{r.choice(p.mount_options())}",
     "--commit-every": lambda r, p: r.choice(["0", "1s"]),
     "--files": lambda r, p: "sent.txt",
     "--working-dir": lambda r, p: "project",
@@ -99,7 +99,7 @@ class Plan:
         return [str(word) for name, value in self.values.items() for word in (name, value) if word is not None]
 
     def folder(self):
-        return self.values["--volume"].split("=")[1] if "--volume" in self.values else None
+        return self.values["--volume"].split("=")[1].split(":")[0] if "--volume" in self.values else None
 
     def orders(self, run):
         is_placed = run.host != "laptop"
@@ -112,6 +112,8 @@ class Job(Plan):
     def __init__(self, owner, name, names, command, random, earlier):
         super().__init__(owner, name, names)
         self.command, self.earlier = command, earlier
+        if command == "submit" and random.random() < 0.6:
+            self.volume = "v-common"
         self.draw_values(JOB, random)
         self.seconds = random.choice([0, 0.5, 2, 6])
         self.failures = random.choice([0, 0, 0, 1, 2])  # of its first unit
@@ -129,6 +131,9 @@ class Job(Plan):
         self.seen_ended = None  # the state that a command has shown, and when
         self.ended_periods: list[tuple[float, float]] = []
         self.held_period = (math.inf, math.inf)
+
+    def mount_options(self):
+        return ["", "", ":shared", ":exclusive"]
 
     def text(self, unit):
         """Returns what a start prints before it succeeds."""
@@ -156,6 +161,9 @@ class Build(Plan):
         self.volume = f"v-{app}"
         self.draw_values(APP, random)
         self.fault = random.choice([None, None, None, "exits", "crashes"]) if may_fail else None
+
+    def mount_options(self):
+        return [""] if "--max" in self.names else ["", "", ":shared"]  # replicas append to one file
 
     def orders(self, run):
         return super().orders(run) | {"fault": self.fault, "reads_input": False}

@@ -116,7 +116,7 @@ def main():
     orders = ask(key=key, unit=unit)
     held: list[socket.socket] = []
     folder = orders["folder"] and os.path.expanduser(orders["folder"])
-    stem = folder and f"{folder}/{unit}"
+    stem = folder and f"{folder}/{key}-{unit}"
     ask(
         variables=dict(os.environ),
         arguments=sys.argv[3:],

@@ -342,7 +342,7 @@ class Workload:
     def check_results(self, job):
         if job.folder():
             files = self.inspect_volume(job) or {}
-            missing = [unit for unit in job.units if files.get(f"{unit}.done") != job.key]
+            missing = [unit for unit in job.units if files.get(f"{job.key}-{unit}.done") != job.key]
             self.history.expect(not missing, "lost result", f"the volume of {job.key} lacks {missing}")
         if "--output" in job.names:
             kept = set((self.fetch(f"{'tasks' if job.is_array else 'output'}-{job.name}") or {}).values())
@@ -358,6 +358,7 @@ class Workload:
             model.check_surroundings(self.history, plan, self.secrets)
         for job in self.jobs:
             model.check_starts(self.history, job)
+        model.check_turns(self.history, self.jobs)
 
         def left():
             return [(plan.key, run.host) for plan in plans for run in plan.runs if run.end == math.inf]
