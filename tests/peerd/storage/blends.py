@@ -60,15 +60,13 @@ def versions():
     start("a")
     put("v", {"model": b"old"})
     deploy("--volume", "v=v:ro")
-    assert "without" not in deploy("--keep-options")
-    put("v", {"model": b"new"})
-    assert "keeps version 1 of the volume v, without the later change to model" in deploy("--keep-options")
-    assert "without" not in deploy("--keep-options", "--volume", "v=v:ro")
+    put("v", {"model": b"new", "later": b""})
+    assert "keeps version 1 of the volume v" in deploy("--keep-options")
+    assert "keeps version 1" not in deploy("--keep-options", "--volume", "v=v:ro")
 
-    shell("echo 1 | tee w/one > w/two", "--volume", "w=w")
-    Path("backup").mkdir()
-    Path("backup/one").write_text("0")
-    assert "--mirror" in said("volume", "put", "w", "backup")
+    peerd("volume", "get", "v", "/", "copy")
+    assert "copy/later belongs to a later version" in peerd("volume", "get", "--force", "v@1", "/", "copy", code=1)
+    assert Path("copy/model").read_text() == "new"
 
 
 def outputs():
@@ -115,10 +113,7 @@ def links():
     errors = said("submit", "--volume", "v/part=p", "/bin/sh", "-c", "echo 1 >> p/log")
     assert "p/log replaces a link" in errors and "another has committed" not in errors
 
-    for i, target in enumerate(("$(mktemp)", "$PWD/file", "../file")):
-        shell(f"touch file; ln -s {target} w/link{i}", "--id", f"job{i}", "--volume", "w=w")
-        assert "dangling_link" in [each["kind"] for each in listing("wait", f"job{i}")["losses"]], target
-    assert "model is kept as a link" in said("submit", "--output", "model", "/bin/sh", "-c", "ln -s $(mktemp) model")
+    assert "model is a link to a file that is not kept" in said("submit", "--output", "model", "/bin/sh", "-c", "ln -s $(mktemp) model")
 
 
 def upkeep():

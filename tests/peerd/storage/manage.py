@@ -160,7 +160,7 @@ def jobs():
     assert fetch("v") == {"same size": b"new", "f": b"1"}
     shell("rm -r some/data; mkdir -p some/data/f; printf 2 > some/data/f/g", *volume)
     assert "removed or replaced" in shell("rm -r some; exit 4", *volume, code=4)
-    shell(f"rm -r some; mkdir some; ln -s '{os.getcwd()}' some/data", *volume)
+    assert "removed or replaced" in shell(f"rm -r some; mkdir some; ln -s '{os.getcwd()}' some/data", *volume, code=1)
     for target in (os.path.abspath("key"), "f", "missing", "latest"):
         shell(f"cd some/data; printf 3 > h; ln -sfn '{target}' latest", *volume)
         assert [each["target"] for each in listing("volume", "list", "v", "latest")] == [target]

@@ -100,7 +100,7 @@ def uploads():
     shell("cd v; mkdir d; echo 1 | tee db db-wal d/f other", "--volume", "v=v")
     write_tree("source", {"db": b"2"})
     errors = said("volume", "put", "v", "source")
-    assert "db-wal is removed" in errors and "--mirror" in errors and sorted(fetch("v")) == ["d/f", "db", "other"]
+    assert "it removes 1 files or folders, such as db-wal" in errors and sorted(fetch("v")) == ["d/f", "db", "other"]
     write_tree("source", {"d": b"a file", "other/f": b"in a folder"})
     peerd("volume", "put", "v", "source", "--mirror")
     assert fetch("v") == {"db": b"2", "d": b"a file", "other/f": b"in a folder"}

@@ -72,6 +72,9 @@ def waits():
     assert ask() == "one migrated"
     deploy("--where", "node=a", "--min", "1")
     assert "always runs" in shell("true", "--volume", "v=v", "--where", "node=b", code=1)
+    with_key = f"--cluster covey --address {os.environ['COVEY_ADDRESS']} --key-file '{os.environ['COVEY_KEY_FILE']}'"
+    for child in (f"submit {with_key} --volume w=w:exclusive true", f"volume remove {with_key} w f"):
+        assert "the job that has started it" in shell(f"touch w/f; '{PEERD}' {child}", "--volume", "w=w", code=1)
     refusal = peerd("deploy", "--name", "wide", "--min", "2", "--cpus", "3", "--volume", "w=v", "/bin/true", code=1)
     assert ":ro" in refusal and ":shared" in refusal
 
@@ -166,7 +169,7 @@ def upload():
 
 
 def running_writer():
-    """An exclusive job and a restore wait for a writer, and not for a reader. The hold of a killed command ends by itself."""
+    """An exclusive job, a restore and a removal wait for a writer, and not for a reader. The hold of a killed command ends by itself."""
     start("a", "--cpus", "4")
     put("v", {"f": b"1"})
     submit_gated("reader", "true", "v=v:ro")
@@ -179,7 +182,19 @@ def running_writer():
     Path("writer").touch()
     peerd("wait", "cleanup")
     shell("touch v/next", "--volume", "v=v")
-    assert list(fetch("v")) == ["next"]
+    submit_gated("last", "touch v/late", "v=v")
+    removal = Process(PEERD, "volume", "remove", "v", "late")
+    removal.expect("(which job last writes)")
+    Path("last").touch()
+    assert removal.child.wait(240) == 0 and list(fetch("v")) == ["next"]
+
+
+def unreadable():
+    """A daemon that is not root commits the files whose owner may not read them."""
+    start("a", "--no-jobs")
+    start_unprivileged("b")
+    shell("cd v; mkdir -p one/two; echo 1 | tee f > one/two/f; chmod 0 f one/two/f one/two; chmod 644 one", "--volume", "v=v")
+    assert fetch("v") == {"f": b"1\n", "one/two/f": b"1\n"}
 
 
 def returning_daemon():

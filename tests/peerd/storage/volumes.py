@@ -204,7 +204,6 @@ def writers():
         peerd("deploy", "--name", "web", "--min", "1", "--commit-every", "1h", "--volume", "v=v", "--files", "server.py", sys.executable, "server.py", name)
         answer = http_get(listing("app", "list")[0]["url"] + "/add/" + name)
     assert answer == "model one two"
-    assert "virtual environment" in shell("touch v/pyvenv.cfg; exit 1", "--volume", "v=v", code=1)
 
 
 def outputs():

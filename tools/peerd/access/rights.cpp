@@ -36,7 +36,7 @@ constexpr std::string_view functions_for_users[] = {
     // Storage
     "peerd::find_volume", "peerd::find_volume_pins", "peerd::forget_volume", "peerd::list_shares", "peerd::require_unused_volume",
     "peerd::set_share", "peerd::survey_storage", "peerd::tell_volume_states", "peerd::use_kept_files", "peerd::use_storage",
-    "peerd::control_volumes", "peerd::hold_volume", "peerd::add_to_volume", "peerd::retain_volume", "peerd::require_no_job_on_volume"};
+    "peerd::control_volumes", "peerd::hold_volume", "peerd::add_to_volume", "peerd::retain_volume"};
 
 }  // namespace
 

@@ -1,7 +1,7 @@
 // `peerd drain`.
 #include <peerd/cli/command_line.hpp>
 #include <peerd/cli/logins.hpp>
-#include <peerd/client/volume_warnings.hpp>
+#include <peerd/client/volumes.hpp>
 #include <peerd/common/failure.hpp>
 #include <peerd/common/observer.hpp>
 #include <peerd/common/text.hpp>

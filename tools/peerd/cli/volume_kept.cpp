@@ -55,13 +55,11 @@ std::size_t fetch_kept_folder(const kept_source& from, const std::string& target
     std::size_t count = 0;
     for (const kept_entry& each : entries) {
         if (!volumes::is_contained(each.path)) throw std::runtime_error("the daemon has sent an invalid path");
-        const std::size_t slash = each.path.rfind('/');
-        const std::string name = each.path.substr(slash + 1);
-        const covey::util::descriptor folder =
-            volumes::open_below(top.get(), slash == std::string::npos ? "." : each.path.substr(0, slash), O_PATH | O_DIRECTORY);
+        const char* const name = volumes::name_in_parent(each.path);
+        const covey::util::descriptor folder = volumes::open_parent(top.get(), each.path);
         const auto kind = static_cast<entry_kind>(each.kind);
-        const bool is_made = folder && (kind == entry_kind::folder ? mkdirat(folder.get(), name.c_str(), each.mode | S_IRWXU) == 0
-                                        : kind == entry_kind::link ? symlinkat(each.target.c_str(), folder.get(), name.c_str()) == 0
+        const bool is_made = folder && (kind == entry_kind::folder ? mkdirat(folder.get(), name, each.mode | S_IRWXU) == 0
+                                        : kind == entry_kind::link ? symlinkat(each.target.c_str(), folder.get(), name) == 0
                                                                    : true);
         if (!is_made) volumes::throw_file_error("create", each.path);
         if (kind == entry_kind::file) fetch_kept_file(from, each, folder.get(), name);

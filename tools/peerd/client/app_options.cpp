@@ -2,8 +2,10 @@
 
 #include <peerd/bundles/local_program.hpp>
 #include <peerd/client/hidden_variables.hpp>
+#include <peerd/common/text.hpp>
 
 #include <algorithm>
+#include <cstdio>
 
 namespace peerd {
 
@@ -168,7 +170,10 @@ std::vector<std::string> carry_over(app_options& options, const app_version& pre
 void keep_volume_versions(job_settings& settings, const job_settings& given, const app_version& previous) {
     const job_settings before = decode_settings(previous.options.extras);
     for (const auto& [path, version] : before.volume_versions) {
-        if (!given.volumes.contains(path) && before.read_only_volumes.contains(path)) settings.volume_versions[path] = version;
+        if (given.volumes.contains(path) || !before.read_only_volumes.contains(path)) continue;
+        settings.volume_versions[path] = version;
+        std::fprintf(stderr, "peerd: this build keeps version %s of the volume %s; give its --volume again for the latest\n",
+                     std::to_string(version).c_str(), printable(before.volumes.at(path)).c_str());
     }
 }
 

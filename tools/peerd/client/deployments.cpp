@@ -9,7 +9,6 @@
 #include <peerd/client/running_volumes.hpp>
 #include <peerd/client/secrets.hpp>
 #include <peerd/client/volume_client.hpp>
-#include <peerd/client/volume_warnings.hpp>
 #include <peerd/jobs/volume_mounts.hpp>
 #include <peerd/relay/relay.hpp>
 
@@ -174,8 +173,6 @@ public:
         m_previous = previous_version(m_mesh, m_daemon, m_options);
         if (m_previous) take_previous_options(m_options, hooks, *m_previous, m_mesh.app(name).gateways, m_gateways);
         if (m_previous) warn_of_changed_prefix(*m_previous, m_options.job.spec.settings.gateway);
-        if (m_previous && m_options.keeps_options)
-            warn_of_kept_versions(looking, name, m_given, decode_settings(m_previous->options.extras));
         if (m_previous) warn_of_written_files(m_mesh, m_daemon, name);
         if (!m_previous && m_options.keeps_options)
             std::fprintf(stderr, "peerd: warning: there is no app %s yet, so --keep-options keeps nothing\n", name.c_str());

@@ -3,7 +3,7 @@
 
 #include <peerd/apps/stored_formats.hpp>
 #include <peerd/client/storage_client.hpp>
-#include <peerd/storage/volume_states.hpp>
+#include <peerd/storage/volume_control.hpp>
 
 #include <covey/durable/detail/volume_transfer.hpp>
 
@@ -31,7 +31,7 @@ named_volume find_named_volume(storage_client& client, const storage_options& op
 
 /// Returns an empty text for the whole volume. Throws std::runtime_error.
 std::string path_in_volume(const std::string& given);
-inline std::string path_below(const std::string& folder, const std::string& name) { return folder.empty() ? name : folder + "/" + name; }
+using volumes::path_below;
 /// Returns the entry at that path, and those below it. Throws if there is no such thing.
 volumes::file_set select_files(const volumes::file_set& files, const std::string& path, const std::string& volume);
 /// Folders do not count.

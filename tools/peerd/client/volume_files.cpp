@@ -4,7 +4,6 @@
 #include <peerd/client/volumes.hpp>
 #include <peerd/common/failure.hpp>
 #include <peerd/common/text.hpp>
-#include <peerd/volumes/dangling_links.hpp>
 
 #include <cstdio>
 #include <ctime>
@@ -111,35 +110,30 @@ void print_volume_file(storage_client& client, const volumes::volume_store& volu
 
 volumes::file_set contents_of_folder(const volumes::file_set& files, const std::string& path, const std::string& volume) {
     if (!path.empty()) select_files(files, path, volume);
-    if (const std::string link = find_link_to_other_folder(files, path); !link.empty())
+    if (const std::string link = volumes::find_link_to_other_folder(files, path); !link.empty())
         std::fprintf(stderr, "peerd: warning: %s is fetched as a link, without the folder that it leads to; fetch the folder around both\n",
                      printable(link).c_str());
     return volumes::files_below(files, path);
 }
 
-/// The fetched files would be a blend of two versions with those.
-void warn_of_local_leftovers(volumes::file_set files, const std::string& folder) {
+/// Returns what the local folder has beside the files, by its paths there.
+std::vector<std::string> find_local_leftovers(const volumes::file_set& files, const std::string& folder) {
     std::vector<std::string> folders{""}, found;
-    volumes::complete_files(files, 0);
     for (const auto& [path, entry] : files) {
         if (entry.kind == entry_kind::folder) folders.push_back(path);
     }
     for (const std::string& each : folders) {
         std::error_code absent;
         for (const auto& local : std::filesystem::directory_iterator(path_below(folder, each), absent)) {
-            if (!files.contains(path_below(each, local.path().filename()))) found.push_back(local.path().lexically_normal());
+            if (std::string path = path_below(each, local.path().filename()); !files.contains(path)) found.push_back(std::move(path));
         }
     }
-    if (found.empty()) return;
-    std::fprintf(
-        stderr,
-        "peerd: warning: %zu local files or folders that this version lacks stay, such as %s; a new folder gets exactly the version\n",
-        found.size(), printable(std::ranges::min(found)).c_str());
+    return found;
 }
 
-/// Returns true if it has replaced a file.
-bool fetch_into(storage_client& client, const volumes::volume_store& volume, volumes::file_set files, const std::string& folder,
-                bool overwrites) {
+/// `source`: the folder of the volume that has exactly those files, if they are all of one.
+void fetch_into(storage_client& client, const volumes::volume_store& volume, volumes::file_set files, const std::string& folder,
+                bool overwrites, const std::optional<std::string>& source = std::nullopt) {
     const mode_t mask = umask(077);
     umask(mask);
     volumes::complete_files(files, std::time(nullptr) - 3, mask);
@@ -158,6 +152,18 @@ bool fetch_into(storage_client& client, const volumes::volume_store& volume, vol
     if (!stale.empty() && !overwrites)
         throw_failure(failure_code::conflict, printable(stale[0]) + " exists, and would damage the fetched database",
                       "add --force to remove it");
+    std::vector<std::string> leftovers = replaces && source ? find_local_leftovers(files, folder) : std::vector<std::string>();
+    std::erase_if(leftovers, [&](const std::string& each) {
+        const std::string local = std::filesystem::path(path_below(folder, each)).lexically_normal();
+        if (std::ranges::count(stale, local) != 0) return true;
+        if (volume.files().contains(path_below(source.value_or(""), each)))
+            throw_failure(failure_code::conflict, printable(local) + " belongs to a later version, and would be mixed with this one",
+                          "fetch into a new folder");
+        return false;
+    });
+    if (!leftovers.empty())
+        std::fprintf(stderr, "peerd: warning: %zu local files or folders stay, such as %s; a new folder gets exactly the version\n",
+                     leftovers.size(), printable(path_below(folder, std::ranges::min(leftovers))).c_str());
     std::filesystem::create_directories(folder);
     volumes::transfer_progress progress(progress_printer("fetched"));
     client.self().run(volumes::download_files(&volume, &files, volumes::open_folder(folder).get(), {}, &progress));
@@ -165,36 +171,6 @@ bool fetch_into(storage_client& client, const volumes::volume_store& volume, vol
         std::filesystem::remove(each);
         std::fprintf(stderr, "peerd: %s is removed, because it belongs to the database that this replaces\n", printable(each).c_str());
     }
-    return replaces;
-}
-
-/// Returns what the volume has below that path, and the upload lacks.
-std::vector<std::string> find_leftovers(const volumes::file_set& files, const std::string& path, const volumes::local_changes& changes) {
-    std::vector<std::string> found;
-    const std::string prefix = path.empty() ? "" : path + "/";
-    for (auto each = files.lower_bound(prefix); each != files.end() && each->first.starts_with(prefix); ++each) {
-        if (!changes.contains(each->first)) found.push_back(each->first);
-    }
-    return found;
-}
-
-/// `leftovers`: of a folder.
-void warn_of_leftovers(const volumes::volume_store& volume, const volumes::file_changes& staged, std::vector<std::string> leftovers) {
-    const std::string& by = volume.latest().note.by;
-    const auto is_file = [&volume](const std::string& path) {
-        const volumes::file_entry* const entry = volumes::find_file(volume.files(), path);
-        return entry != nullptr && entry->kind != entry_kind::folder;
-    };
-    const auto replaces = [&](const auto& each) {
-        return each.second && is_file(each.first) && !each.second->has_contents_of(volumes::find_file(volume.files(), each.first));
-    };
-    std::erase_if(leftovers, [&](const std::string& each) { return !is_file(each) || staged.contains(each); });
-    const bool has_programs = by.starts_with("job ") || by.starts_with("app ") || !volume.latest().writers.empty();
-    if (leftovers.empty() || !has_programs || std::ranges::none_of(staged, replaces)) return;
-    std::fprintf(
-        stderr,
-        "peerd: warning: this replaces files in a folder that a program writes, and leaves %zu others, such as %s; --mirror removes them\n",
-        leftovers.size(), printable(leftovers[0]).c_str());
 }
 
 /// One `put`. It stores the contents first, so that it has a folder to itself only for a moment.
@@ -304,20 +280,16 @@ private:
     bool replace(volumes::file_changes changes) {
         if (!m_hold) m_hold.emplace(m_client, m_found, m_path, "an upload");
         check_obstacles();
-        const std::string version = std::to_string(volume().version());
-        const std::vector<std::string> leftovers =
-            m_is_folder ? find_leftovers(volume().files(), m_path, m_local) : std::vector<std::string>();
-        if (m_options.mirrors && !leftovers.empty())
-            std::fprintf(stderr, "peerd: --mirror removes %zu files or folders, such as %s; version %s has them\n", leftovers.size(),
-                         printable(leftovers[0]).c_str(), version.c_str());
-        for (const std::string& each : m_options.mirrors ? leftovers : find_stale_journals(volume().files(), changes)) {
-            changes[each].reset();
-            if (!m_options.mirrors)
-                std::fprintf(stderr,
-                             "peerd: warning: %s is removed, because it belongs to the file that this replaces; version %s has both\n",
-                             printable(each).c_str(), version.c_str());
+        std::vector<std::string> removed;
+        for (const auto& each : volume().files()) {
+            if (m_options.mirrors && volumes::is_within(each.first, m_path) && !m_local.contains(each.first)) removed.push_back(each.first);
         }
-        if (!m_options.mirrors) warn_of_leftovers(volume(), changes, leftovers);
+        if (!m_options.mirrors) removed = find_stale_journals(volume().files(), changes);
+        for (const std::string& each : removed) changes[each].reset();
+        if (!removed.empty())
+            std::fprintf(stderr, "peerd: %s %zu files or folders, such as %s; version %s has them\n",
+                         m_options.mirrors ? "--mirror removes" : "with the databases that this replaces, it removes", removed.size(),
+                         printable(removed[0]).c_str(), std::to_string(volume().version()).c_str());
         m_hold->confirm();
         return publish(std::move(changes));
     }
@@ -364,7 +336,7 @@ file_count get_files(storage_client& client, const storage_options& options, std
     std::filesystem::path target = options.local.empty() ? name : options.local;
     if (is_single && (!target.has_filename() || std::filesystem::is_directory(options.local))) target /= name;
     const bool is_new = !exists(target) && target.has_filename();
-    if (!is_single && fetch_into(client, volume, contents, target, options.overwrites)) warn_of_local_leftovers(contents, target);
+    if (!is_single) fetch_into(client, volume, contents, target, options.overwrites, path);
     if (const auto mode = volume.latest().top_mode; mode && path.empty() && is_new) chmod(target.c_str(), *mode | S_IRWXU);
     if (!is_single && (entry == nullptr || !is_new)) return fetched;
     volumes::file_set own{{target.filename(), *entry}};

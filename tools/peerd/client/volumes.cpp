@@ -1,15 +1,21 @@
 #include <peerd/client/volumes.hpp>
 
+#include <peerd/bundles/named_files.hpp>
 #include <peerd/client/database_journals.hpp>
 #include <peerd/client/held_folder.hpp>
 #include <peerd/jobs/volume_mounts.hpp>
 #include <peerd/storage/volume_retention.hpp>
-#include <peerd/storage/volume_users.hpp>
 #include <peerd/volumes/counted_storage.hpp>
 
 namespace peerd::client {
 
 namespace {
+
+std::set<std::string> volume_names(storage_client& client, const storage_site& site) {
+    std::set<std::string> names;
+    for (const std::string& folder : client.backend(site)->folders("volumes/")) names.insert(folder.substr(0, folder.find('/')));
+    return names;
+}
 
 void check_unused(storage_client& client, const covey::storage::store& store, const std::string& name) {
     client.ask(require_unused_volume, name, client.self().run(store.sub(covey::durable::detail::user_prefix).list()));
@@ -48,27 +54,12 @@ void delete_whole_volume(storage_client& client, const covey::storage::store& st
     if (keys.empty() && is_first_attempt) std::fputs("peerd: warning: that storage had nothing of this volume\n", stderr);
 }
 
-volume_retention retention_for_prune(storage_client& client, const std::string& name) {
-    return client.ask(retain_volume, name, std::optional<volume_retention>(), false).value_or(volume_retention());
-}
-
-/// Only a rollback would start such a build.
-void warn_of_earlier_builds(storage_client& client, const std::string& name) {
-    for (const std::uint64_t each : client.ask(find_volume_pins, name)) {
-        std::fprintf(
-            stderr, "peerd: warning: an earlier build of an app has version %s of this volume; a rollback to it cannot get that any more\n",
-            std::to_string(each).c_str());
-    }
-}
-
 }  // namespace
 
 std::vector<volume_summary> list_volumes(storage_client& client) {
     std::vector<volume_summary> all;
     for (const storage_site& site : client.sites()) {
-        std::set<std::string> names;
-        for (const std::string& folder : client.backend(site)->folders("volumes/")) names.insert(folder.substr(0, folder.find('/')));
-        for (const std::string& name : names) {
+        for (const std::string& name : volume_names(client, site)) {
             try {
                 const volumes::volume_store volume = read_volume(client.looking(), site, name);
                 client.self().run(volume.require_finished());
@@ -80,6 +71,21 @@ std::vector<volume_summary> list_volumes(storage_client& client) {
         }
     }
     return all;
+}
+
+void warn_of_only_copies(observer& looking, const covey::member& daemon) try {
+    if (daemon_id_of(daemon) == 0) return;
+    storage_client storage(looking);
+    for (const storage_site& site : storage.ask(survey_storage)) {
+        if (site.daemon != daemon_id_of(daemon) || !site.has_storage || !site.location.empty() || !site.failure.empty()) continue;
+        if (const std::set<std::string> names = volume_names(storage, site); !names.empty())
+            std::fprintf(stderr,
+                         "peerd: warning: the state directory of %s has the only copy of these volumes: %s; they are out of reach until it "
+                         "runs again, so keep its disk, or start it once more and move them with `peerd volume get` and `put`\n",
+                         printable(site.name).c_str(), printable(list_of_names({names.begin(), names.end()}, 5)).c_str());
+    }
+} catch (const std::exception&) {
+    // The cluster has no records.
 }
 
 volumes::file_set list_files(storage_client& client, const storage_options& options) {
@@ -99,23 +105,16 @@ file_count remove_files(storage_client& client, const storage_options& options) 
     if (options.item.empty()) {
         check_unused(client, store, options.name);
         delete_whole_volume(client, store, options.name);
-        warn_of_earlier_builds(client, options.name);
         client.ask(forget_volume, options.name, site.daemon);
         return {options.name};
     }
-    const std::vector<std::string> users = client.self().run(store.sub(volumes::user_prefix).list());
-    client.ask(require_no_job_on_volume, options.name, users);
     named_volume found{options.name, std::nullopt, site, read_volume(client.looking(), site, options.name)};
     if (!found.exists()) throw_no_volume(options.name);
     volumes::volume_store& volume = found.store.value();
     const std::string path = path_in_volume(options.item);
-    const auto choose = [&] {
-        volumes::file_set chosen = select_files(volume.files(), path, options.name);
-        for (const std::string& each : find_journals(client, volume, volume.files(), path)) chosen.insert(*volume.files().find(each));
-        return chosen;
-    };
     held_folder hold(client, found, path, "a removal of files");
-    const volumes::file_set chosen = choose();
+    volumes::file_set chosen = select_files(volume.files(), path, options.name);
+    for (const std::string& each : find_journals(client, volume, volume.files(), path)) chosen.insert(*volume.files().find(each));
     volumes::file_changes removals;
     for (const auto& each : chosen) removals[each.first] = std::nullopt;
     hold.confirm();
@@ -141,7 +140,9 @@ pruned_volume prune_versions(storage_client& client, const storage_options& opti
         throw_failure(failure_code::bad_argument, "a whole volume is pruned",
                       "write " + printable(found.name) + ", and choose with --keep");
     const std::function<std::vector<std::uint64_t>()> find_pins = [&] { return client.ask(find_volume_pins, found.name); };
-    const volume_retention rule = options.count != 0 ? volume_retention{options.count} : retention_for_prune(client, found.name);
+    volume_retention rule{options.count};
+    if (options.count == 0)
+        rule = client.ask(retain_volume, found.name, std::optional<volume_retention>(), false).value_or(volume_retention());
     const auto age_ms = static_cast<std::int64_t>(std::min<std::uint64_t>(rule.age_s, UINT32_MAX) * 1000);
     const std::int64_t since_ms = age_ms != 0 ? wall_clock_ms() - age_ms : INT64_MAX;
     const volumes::prune_result done =

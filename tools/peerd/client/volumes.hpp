@@ -15,6 +15,8 @@ struct volume_summary {
     std::size_t files = 0;
 };
 std::vector<volume_summary> list_volumes(storage_client& client);
+/// Before a daemon stops: names the volumes that only its disk has. It does not throw.
+void warn_of_only_copies(observer& looking, const covey::member& daemon);
 /// Leaves out the folders that are not empty.
 volumes::file_set list_files(storage_client& client, const storage_options& options);
 

@@ -7,7 +7,6 @@
 #include <covey/storage/detail/keys.hpp>
 
 #include <filesystem>
-#include <stdexcept>
 
 namespace peerd {
 

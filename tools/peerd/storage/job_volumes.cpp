@@ -253,7 +253,6 @@ covey::task<void> job_volumes::share::fetch_all(const job_spec& spec, const std:
         std::vector<volumes::volume_fence> none;
         co_await all.emplace_back(&m_read_only.back().value())->open(std::move(none), false);
     }
-    for (const std::string& each : names) m_result->volumes.push_back(each);
     co_await fetch_together(all);
     for (std::size_t i = 0; i < written && (is_restart || spec.settings.replica.is_sole); ++i) {
         if (!is_restart && !all[i]->tree()) continue;
@@ -282,11 +281,6 @@ covey::task<void> job_volumes::share::make_volume(std::optional<mounted_volume>*
     around.warn_of_link = [weak = weak_from_this()](const std::string& line) {
         if (const std::shared_ptr<share> self = weak.lock()) self->warn_of_link(line);
     };
-    if (spec->settings.replica.is_sole) {
-        around.alert = [weak = weak_from_this()](const std::string& line) {
-            if (const std::shared_ptr<share> self = weak.lock()) self->warn(line);
-        };
-    }
     if (is_output) around.on_replaced = [this, name = how.name] { m_replaced_outputs.insert(name); };
     around.find_pins = [&records, name = how.name] { return records.self().run(read_volume_pins(&records, name)); };
     if (!m_is_alone) {
@@ -311,11 +305,9 @@ covey::task<void> job_volumes::share::add_outputs(const job_spec& spec) {
         volume_mount own{task_volume_of(spec.id), "."};
         own.folder = task_set::parse(*tasks).take(1).text();
         co_await make_volume(&m_outputs.emplace_back(), own, &spec, nullptr);
-        m_result->volumes.push_back(own.name);
     }
     const volume_mount how{output_volume_of(spec.id), "."};
     co_await make_volume(&m_outputs.emplace_back(), how, &spec, nullptr);
-    m_result->volumes.push_back(how.name);
     m_output_paths = spec.settings.outputs;
     if (m_has_main) {
         mounted_volume& own = m_outputs.front().value();
@@ -493,14 +485,6 @@ std::vector<volume_state> tell_volume_states(covey::context& ctx) {
 std::list<std::shared_ptr<job_volumes::result>> job_volumes::results() const {
     const std::lock_guard lock(m_mutex);
     return m_results;
-}
-
-std::vector<std::string> job_volumes::users_of(const std::string& volume) const {
-    std::vector<std::string> users;
-    for (const auto& each : results()) {
-        if (!each->is_done.is_set() && std::count(each->volumes.begin(), each->volumes.end(), volume) != 0) users.push_back(each->job);
-    }
-    return users;
 }
 
 covey::task<std::string> job_volumes::finish_workers(std::string job, std::uint64_t token) {

@@ -7,7 +7,6 @@
 #include <peerd/storage/volume_catalog.hpp>
 #include <peerd/storage/volume_control.hpp>
 #include <peerd/storage/volume_retention.hpp>
-#include <peerd/storage/volume_states.hpp>
 #include <peerd/volumes/host_folders.hpp>
 #include <peerd/volumes/left_folders.hpp>
 #include <peerd/volumes/tree_cache.hpp>
@@ -36,8 +35,6 @@ public:
 
     /// A launch step: if the job has volumes or outputs, makes its workspace with them, and sets its companion.
     covey::task<void> mount(const job_spec& spec, const job_order& order, launch_options& launch, covey::scope& tasks);
-    /// Returns the jobs whose processes here have the volume.
-    std::vector<std::string> users_of(const std::string& volume) const;
     /// Ends the workers of that start, and returns why their files were not committed, or an empty text.
     covey::task<std::string> finish_workers(std::string job, std::uint64_t token);
     /// Returns why that has failed, or an empty text. `boot`: of this daemon when the ranks were assigned.
@@ -63,7 +60,6 @@ private:
     struct result {
         std::string job;
         std::uint64_t token = 0;
-        std::vector<std::string> volumes;
         std::weak_ptr<hosted_job> processes;
         std::weak_ptr<share> source;
         covey::event is_done;

@@ -64,9 +64,8 @@ public:
         return keys;
     }
     void remove(const std::string& key) override {
-        const std::size_t slash = key.rfind('/');
-        const descriptor parent = stored::open_below(m_folder.get(), key.substr(0, slash), O_PATH | O_DIRECTORY);
-        if (parent && unlinkat(parent.get(), key.substr(slash + 1).c_str(), 0) != 0 && errno != ENOENT)
+        const descriptor parent = stored::open_parent(m_folder.get(), key);
+        if (parent && unlinkat(parent.get(), stored::name_in_parent(key), 0) != 0 && errno != ENOENT)
             stored::throw_file_error("remove", key);
     }
     std::string location() const override { return m_path; }

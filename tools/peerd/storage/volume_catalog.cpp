@@ -9,10 +9,10 @@
 #include <peerd/jobs/shares.hpp>
 #include <peerd/jobs/volume_mounts.hpp>
 #include <peerd/records/record_changes.hpp>
-#include <peerd/storage/job_volumes.hpp>
 #include <peerd/storage/journals.hpp>
+#include <peerd/storage/storage_access.hpp>
 #include <peerd/storage/storage_identity.hpp>
-#include <peerd/storage/volume_users.hpp>
+#include <peerd/storage/volume_retention.hpp>
 #include <peerd/volumes/attachment_records.hpp>
 
 #include <covey/call/expose.hpp>
@@ -55,7 +55,6 @@ covey::task<storage_site> describe_own_storage(std::string volume) {
     site.name = records.self().members().front().name();
     site.location = storage.given();
     site.has_storage = storage.exists();
-    site.users = state_service<job_volumes>().users_of(volume);
     const auto look = [&] {
         namespace stored = covey::durable::detail;
         const std::string folder = volume_folder(volume) + "/";
@@ -125,25 +124,17 @@ storage_site choose_site(const std::vector<storage_site>& sites, const std::stri
     return creates ? chosen : storage_site();
 }
 
-bool names_volume(const job_settings& settings, const std::string& name) {
-    const std::vector<volume_mount> mounts = volume_mounts(settings);
-    return std::any_of(mounts.begin(), mounts.end(), [&](const volume_mount& each) { return each.name == name; });
-}
-
-/// `user`: such as "job ID".
-[[noreturn]] void refuse_deletion(const caller& who, const std::string& name, const std::string& user) {
-    const std::size_t space = user.find(' ');
-    const std::string kind = user.substr(0, space), rest = user.substr(space + 1);
-    const std::string start = "the volume " + who.shown(name) + " is used by ";
-    if (who.owns(rest)) throw_failure(failure_code::conflict, start + kind + " " + who.shown(rest), "stop or remove that first");
-    throw_failure(failure_code::conflict, start + "another person's " + kind, "unshare the volume, and wait for running programs to end");
-}
-
 struct volume_user {
-    std::string description;
+    std::string kind, name;  ///< such as "job" and its id
     job_settings settings;
     bool is_current = true;     ///< false for a build that only a rollback would start
     std::string unique_name{};  ///< of a job
+
+    bool has(const std::string& volume) const {
+        const bool is_output = volume == output_volume_of(name) || volume == task_volume_of(name);
+        return (is_output && !settings.outputs.empty()) ||
+               std::ranges::any_of(settings.volumes, [&volume](const auto& each) { return each.second == volume; });
+    }
 };
 
 /// Returns all active jobs, schedules and builds, in the order of their records.
@@ -161,12 +152,12 @@ covey::task<std::vector<volume_user>> read_volume_users(record_store& records) {
         if (is_app || key.starts_with(rollouts_prefix)) {
             const app_definition app = is_app ? decode_app_definition(stored.value) : decode_rollout(stored.value).app;
             for (const app_version& each : app.versions)
-                users.push_back({"app " + name, decode_settings(each.options.extras), is_app && &each == app.versions.data()});
+                users.push_back({"app", name, decode_settings(each.options.extras), is_app && &each == app.versions.data()});
         } else if (key.starts_with(schedules_prefix)) {
-            users.push_back({"schedule " + name, decode_job(decode_schedule(stored.value).job).spec.settings});
+            users.push_back({"schedule", name, decode_job(decode_schedule(stored.value).job).spec.settings});
         } else {
             const job_spec spec = decode_job(stored.value).spec;
-            users.push_back({"job " + spec.id, spec.settings, true, journal_name(spec)});
+            users.push_back({"job", spec.id, spec.settings, true, journal_name(spec)});
         }
     }
     co_return users;
@@ -243,9 +234,7 @@ covey::task<storage_site> find_volume(covey::context& ctx, std::string name, boo
         co_await require_access(state_service<record_store>(), who.name, shared_kind::volume, name,
                                 creates ? share_access::write : share_access::read);
     }
-    storage_site site = co_await locate_volume(std::move(name), creates);
-    if (who.is_user) site.users.clear();
-    co_return site;
+    co_return co_await locate_volume(std::move(name), creates);
 }
 
 covey::task<std::vector<std::uint64_t>> find_volume_pins(covey::context& ctx, std::string name) {
@@ -264,39 +253,22 @@ covey::task<std::vector<std::uint64_t>> read_volume_pins(record_store* records, 
     co_return pins;
 }
 
-namespace {
-
-covey::task<void> refuse_volume_users(caller who, std::string name, std::vector<std::string> mounted_by, bool only_jobs) {
+covey::task<void> require_unused_volume(covey::context& ctx, std::string name, std::vector<std::string> mounted_by) {
+    const caller who = require_submitter(ctx);
     name = who.own(name);
     const std::vector<volume_user> users = co_await read_volume_users(state_service<record_store>());
+    const std::string start = "the volume " + who.shown(name) + " is used by ";
     for (const volume_user& each : users) {
-        if (!each.is_current || (only_jobs && (each.unique_name.empty() || is_replica_id(each.unique_name)))) continue;
-        if (std::count(mounted_by.begin(), mounted_by.end(), each.unique_name) != 0) refuse_deletion(who, name, each.description);
-        if (!names_volume(each.settings, name)) continue;
+        if (!each.is_current || !(each.has(name) || std::ranges::count(mounted_by, each.unique_name) != 0)) continue;
         // What has lost its share cannot start any more.
-        const std::string user = owner_in(each.description.substr(each.description.find(' ') + 1));
-        std::vector<std::string> shared{name};
-        if (!user.empty() && user != owner_in(name))
-            shared = co_await shared_with(state_service<record_store>(), user, shared_kind::volume);
-        if (std::count(shared.begin(), shared.end(), name) != 0) refuse_deletion(who, name, each.description);
-    }
-    // Processes may outlast their job's record.
-    const std::vector<storage_site> sites = co_await ask_all_sites(name);
-    for (const storage_site& each : sites) {
-        for (const std::string& job : each.users) {
-            if (!only_jobs || !is_replica_id(job)) refuse_deletion(who, name, "job " + job + " on " + each.name);
+        if (const std::string user = owner_in(each.name); !user.empty() && user != owner_in(name)) {
+            const std::vector<std::string> shared = co_await shared_with(state_service<record_store>(), user, shared_kind::volume);
+            if (std::ranges::count(shared, name) == 0) continue;
         }
+        if (who.owns(each.name))
+            throw_failure(failure_code::conflict, start + each.kind + " " + who.shown(each.name), "stop or remove that first");
+        throw_failure(failure_code::conflict, start + "another person's " + each.kind, "unshare the volume first");
     }
-}
-
-}  // namespace
-
-covey::task<void> require_unused_volume(covey::context& ctx, std::string name, std::vector<std::string> mounted_by) {
-    return refuse_volume_users(require_submitter(ctx), std::move(name), std::move(mounted_by), false);
-}
-
-covey::task<void> require_no_job_on_volume(covey::context& ctx, std::string name, std::vector<std::string> mounted_by) {
-    return refuse_volume_users(require_submitter(ctx), std::move(name), std::move(mounted_by), true);
 }
 
 covey::task<bool> forget_volume(covey::context& ctx, std::string name, daemon_id daemon) {
@@ -324,6 +296,5 @@ template struct covey::expose<peerd::describe_storage>;
 template struct covey::expose<peerd::survey_storage>;
 template struct covey::expose<peerd::find_volume>;
 template struct covey::expose<peerd::require_unused_volume>;
-template struct covey::expose<peerd::require_no_job_on_volume>;
 template struct covey::expose<peerd::find_volume_pins>;
 template struct covey::expose<peerd::forget_volume>;

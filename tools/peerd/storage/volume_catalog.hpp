@@ -23,7 +23,6 @@ struct storage_site {
     std::string failure;   ///< why the rest is unknown
     bool has_storage = false;
     bool has_volume = false;
-    std::vector<std::string> users;  ///< the jobs that have the volume there through --volume
 };
 
 /// Returns the first daemon that has answered for each storage.

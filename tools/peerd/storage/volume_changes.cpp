@@ -2,7 +2,6 @@
 
 #include <peerd/common/audit_log.hpp>
 #include <peerd/common/failure.hpp>
-#include <peerd/jobs/job_scheduler.hpp>
 #include <peerd/jobs/shares.hpp>
 #include <peerd/jobs/volume_mounts.hpp>
 #include <peerd/records/record_changes.hpp>

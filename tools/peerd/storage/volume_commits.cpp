@@ -5,7 +5,6 @@
 #include <peerd/common/observer.hpp>
 #include <peerd/common/text.hpp>
 #include <peerd/jobs/job_ranks.hpp>
-#include <peerd/volumes/dangling_links.hpp>
 
 #include <covey/call/expose.hpp>
 #include <covey/call/remote.hpp>
@@ -24,13 +23,7 @@ covey::task<std::string> step_rank_volumes(covey::context& ctx, std::string job,
     return for_daemon<job_volumes>(ctx).take_step(std::move(job), token, boot, step);
 }
 
-namespace {
-
 using namespace std::chrono_literals;
-
-covey::task<void> until_set(covey::event& happened) { co_await happened.wait(); }
-
-}  // namespace
 
 covey::task<std::string> job_volumes::share::take_step(rank_commit_step step) {
     if (step == rank_commit_step::allow_last) m_may_commit_last = true;
@@ -67,7 +60,6 @@ covey::task<void> job_volumes::share::run(std::shared_ptr<share> self) {
         const std::string output_failure = co_await self->commit_outputs();
         if (first_failure.empty()) first_failure = output_failure;
         if (self->m_leads && !self->m_is_alone && !self->m_commits_jointly) co_await self->finish_other_shares();
-        co_await self->tell_of_temporary_targets();
         const std::function<void()> clean = [&self] {
             self->m_owner.m_folders.leave(self->m_writer);
             self->m_read_only.clear();
@@ -99,7 +91,7 @@ covey::task<void> job_volumes::share::commit_while_running() {
     while (!m_has_ended.is_set()) {
         const time wait = std::max<time>(m_interval, m_writer->rest);
         try {
-            co_await covey::timeout(until_set(m_has_ended), wait);
+            co_await covey::timeout(m_has_ended.wait(), wait);
             co_return;
         } catch (const covey::error& e) {
             if (e.code() != covey::errc::timed_out) throw;
@@ -219,7 +211,8 @@ covey::task<std::string> job_volumes::share::commit_outputs() {
     mounted_volume& outputs = m_outputs.back().value();
     compare_outputs();
     for (const auto& [path, entry] : outputs.committed()) {
-        if (!entry || entry->kind != volumes::entry_kind::link || entry->target.starts_with('/')) continue;
+        if (!entry || entry->kind != volumes::entry_kind::link || (entry->target.starts_with('/') && !m_output_paths.contains(path)))
+            continue;
         if (!outputs.store().files().contains(volumes::resolve_links(outputs.store().files(), path).value_or("")))
             warn_of_link("the output " + path + " is a link to a file that is not kept; name that with --output too");
     }
@@ -239,33 +232,6 @@ covey::task<std::string> job_volumes::share::commit_outputs() {
         m_result->add_loss(loss_kind::replaced_file, cause);
     }
     co_return std::string();
-}
-
-/// Names the first committed link of each volume whose target ends with the job.
-covey::task<void> job_volumes::share::tell_of_temporary_targets() {
-    const std::string& second_path = m_placed->plan.second_path;
-    const std::string top = m_workspace->has_fixed_path() ? "/covey" : second_path.empty() ? m_folder : second_path;
-    job_places places{top + "/work", {top + "/work/", m_folder + "/"}, {}};
-    if (m_workspace->has_fixed_path()) places.temporary.emplace_back("/tmp/");
-    for (const folder_writer::mount& each : m_writer->mounts) places.mounts.push_back(each.how.path);
-    for (const std::optional<mounted_volume>& each : m_read_only) places.mounts.push_back(each.value().how().path);
-    const auto tell = [&](const mounted_volume& volume) {
-        for (const auto& [path, entry] : volume.committed()) {
-            // `commit_outputs` checks the relative links of outputs.
-            if (!entry || entry->kind != volumes::entry_kind::link || (volume.how().path == "." && !entry->target.starts_with('/')))
-                continue;
-            const std::string shown = volume.shown_path_of(path);
-            if (!leads_to_temporary_file(places, shown, entry->target)) continue;
-            return warn_of_link(shown + " is kept as a link to " + entry->target + ", which ends with the job; copy that file instead");
-        }
-    };
-    for (const folder_writer::mount& each : m_writer->mounts) {
-        if (each.is_joined) continue;
-        const auto alone = co_await each.folder->busy.lock();
-        const std::function<void()> look = [&] { tell(each.folder->files.value()); };
-        co_await covey::blocking(look);
-    }
-    if (!m_outputs.empty()) tell(m_outputs.back().value());
 }
 
 /// For ranks that have not succeeded. Returns why they must not commit, or an empty text.

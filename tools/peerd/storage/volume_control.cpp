@@ -7,16 +7,20 @@
 
 #include <covey/call/expose.hpp>
 #include <covey/call/remote.hpp>
-#include <covey/sched/blocking.hpp>
 #include <covey/task/schedule.hpp>
+#include <covey/task/shield.hpp>
 
 namespace peerd {
 
 namespace {
 
 bool is_subject_of(const volume_order& order, const std::string& job) {
-    if (order.action == volume_action::catch_up) return is_replica_id(job);
     return order.is_app ? is_replica_id(job) && app_of_replica(job) == order.name : array_of_batch(job) == order.name;
+}
+
+void note_version(volume_answer& answer, mounted_volume& volume) {
+    std::uint64_t& known = answer.versions[volume.how().name];
+    known = std::max(known, volume.store().version());
 }
 
 }  // namespace
@@ -49,65 +53,49 @@ void job_volumes::share::retire() {
         [this](const replica_report& each) { return each.has_main && each.id == m_result->job && each.token == m_token; });
 }
 
-covey::task<void> job_volumes::share::reload_in_place() {
+covey::task<std::string> job_volumes::share::reload_in_place(volume_answer* answer) {
     const auto alone = co_await m_round.lock();
     std::vector<mounted_volume*> others;
     for (std::optional<mounted_volume>& each : m_read_only) others.push_back(&each.value());
-    if (!m_has_ended.is_set()) co_await m_owner.m_folders.update(m_writer, std::move(others));
-}
-
-covey::task<void> job_volumes::share::serve_commit(std::shared_ptr<share> self, std::shared_ptr<ordered_commit> order) {
-    constexpr int max_waits = 100;
-    const folder_clock::time_point asked_at = folder_clock::now();
     try {
-        for (int i = 0; i < max_waits && self->roots().is_changing && !self->is_ending(); ++i)
-            co_await covey::schedule_after(std::chrono::milliseconds(20));
-        std::string failure;
-        if (!self->is_ending() && order->reloads) {
-            co_await self->reload_in_place();
-        } else if (!self->is_ending() && (self->m_leads || !self->m_commits_jointly)) {
-            failure = co_await self->commit_once(host_folders::occasion::order, asked_at);
-        }
-        if (self->is_ending() && !order->reloads) {
-            co_await self->m_result->is_done.wait();
-            failure = self->m_result->failure;
-        }
-        const auto alone = co_await self->m_round.lock();
-        for (const folder_writer::mount& each : self->m_writer->mounts) {
-            if (!each.folder) continue;
-            const auto unused = co_await each.folder->busy.lock();
-            order->versions[each.how.name] = each.folder->files.value().store().version();
-        }
-        for (std::optional<mounted_volume>& each : self->m_read_only) {
-            if (order->reloads && !each.value().how().version) order->versions[each.value().how().name] = each.value().store().version();
-        }
-        order->failure = failure;
+        if (!is_ending()) co_await m_owner.m_folders.update(m_writer, others);
     } catch (const std::exception& e) {
-        if (!order->reloads || !self->is_ending())
-            order->failure = std::string(order->reloads ? "cannot reload the volumes: " : "cannot commit the volumes: ") + e.what();
+        if (!is_ending()) co_return std::string("cannot reload the volumes: ") + e.what();
     }
-    order->is_done.set();
+    for (mounted_volume* const each : others) {
+        if (!each->how().version) note_version(*answer, *each);
+    }
+    co_return std::string();
 }
 
-/// The commit is a task of the daemon, so that a client which leaves does not interrupt it.
 covey::task<void> job_volumes::share::commit_now(volume_answer* answer, bool reloads) {
+    using namespace std::chrono_literals;
     // One that is starting may have fetched an earlier version. Only the caller holds one whose start has failed.
     for (int waits = 0; reloads && !m_has_started && weak_from_this().use_count() > 1; ++waits) {
         if (waits == 3000) throw_failure(failure_code::conflict, "cannot reload the volumes: the program has not started", "try again");
-        co_await covey::schedule_after(std::chrono::milliseconds(20));
+        co_await covey::schedule_after(20ms);
     }
     if (!m_has_started) co_return;
-    const auto order = std::make_shared<ordered_commit>();
-    order->reloads = reloads;
-    m_tasks.spawn(serve_commit(shared_from_this(), order));
-    co_await order->is_done.wait();
-    if (answer->failure.empty()) answer->failure = order->failure;
-    for (const auto& [name, version] : order->versions) answer->versions[name] = std::max(answer->versions[name], version);
-}
-
-bool job_volumes::share::commits_regularly(const std::string& volume) const {
-    const auto writes_it = [&volume](const volume_mount& each) { return each.name == volume && !each.is_read_only(); };
-    return (m_interval.count() != 0 || is_ending()) && std::ranges::any_of(m_mounts, writes_it);
+    const folder_clock::time_point asked_at = folder_clock::now();
+    for (int waits = 0; waits < 100 && roots().is_changing && !is_ending(); ++waits) co_await covey::schedule_after(20ms);
+    // A client that leaves must not interrupt a change.
+    std::string failure;
+    if (reloads) {
+        failure = co_await covey::shield(reload_in_place(answer));
+    } else if (!is_ending() && (m_leads || !m_commits_jointly)) {
+        failure = co_await covey::shield(commit_once(host_folders::occasion::order, asked_at));
+    }
+    if (is_ending() && !reloads) {
+        co_await m_result->is_done.wait();
+        failure = m_result->failure;
+    }
+    if (answer->failure.empty()) answer->failure = failure;
+    const auto alone = co_await m_round.lock();
+    for (const folder_writer::mount& each : m_writer->mounts) {
+        if (!each.folder) continue;
+        const auto unused = co_await each.folder->busy.lock();
+        note_version(*answer, each.folder->files.value());
+    }
 }
 
 /// An app that does not answer has its last commit in the volume all the same.
@@ -120,17 +108,18 @@ covey::task<void> job_volumes::share::catch_up_with_apps() {
     record_store& records = m_owner.m_jobs.records();
     const std::string prefix = active_jobs_prefix + std::string(app_job_prefix);
     const record_map replicas = co_await records.list(prefix);
-    std::set<std::pair<daemon_id, std::string>> writers;
+    std::map<std::pair<daemon_id, std::string>, std::string> writers;  // one of those volumes for each daemon and app
     for (const job_record& replica : decode_jobs(replicas)) {
         for (const volume_mount& each : mounts_of(replica.spec)) {
-            if (replica.phase == job_phase::running && !each.is_read_only() && names.contains(each.name))
-                writers.emplace(replica.shares.at(0).daemon, each.name);
+            if (replica.phase == job_phase::running && replica.spec.settings.commit_every_s != 0U && !each.is_read_only() &&
+                names.contains(each.name))
+                writers.emplace(std::pair(replica.shares.at(0).daemon, std::string(app_of_replica(replica.spec.id))), each.name);
         }
     }
     for (const auto& each : writers) {
-        const covey::peer_id peer = peer_of_daemon(records.daemons(), each.first);
+        const covey::peer_id peer = peer_of_daemon(records.daemons(), each.first.first);
         const covey::call_options there = covey::on(peer, {.deadline = std::chrono::minutes(1)});
-        const volume_order order{volume_action::catch_up, each.second};
+        const volume_order order{volume_action::commit, each.first.second, true};
         volume_answer answer;
         answer.failure = "its daemon does not answer";
         try {
@@ -167,9 +156,8 @@ covey::task<volume_answer> job_volumes::control(volume_order order) {
     std::vector<std::shared_ptr<share>> chosen = shares(), retired;
     std::erase_if(chosen, [&order](const auto& each) { return each->is_done() || !is_subject_of(order, each->state().job); });
     for (const auto& each : chosen) {
-        if (order.action == volume_action::commit) co_await each->commit_now(&answer, false);
-        if (order.action == volume_action::catch_up && each->commits_regularly(order.name)) co_await each->commit_now(&answer, false);
-        if (order.action == volume_action::update) co_await each->commit_now(&answer, true);
+        const bool reloads = order.action == volume_action::update;
+        if (reloads || order.action == volume_action::commit) co_await each->commit_now(&answer, reloads);
         bool must_end = order.action == volume_action::reload;
         if (order.action == volume_action::refresh) must_end = co_await each->differs_from_volumes();
         if (must_end) retired.emplace_back(each)->retire();
@@ -191,7 +179,6 @@ covey::task<volume_answer> order_app_volumes(covey::context& ctx, volume_order o
 covey::task<volume_answer> control_volumes(covey::context& ctx, volume_order order) {
     const caller who = require_submitter(ctx);
     order.name = who.own(order.name);
-    if (order.action > volume_action::update) throw_failure(failure_code::bad_argument, "only daemons give that order");
     if (order.action > volume_action::commit && order.action != volume_action::update && !order.is_app)
         throw_failure(failure_code::bad_argument, "a job gets its volumes when it starts", "stop it, and use `peerd rerun`");
     if (order.action == volume_action::reload) {  // also those without volumes

@@ -12,11 +12,10 @@ namespace peerd {
 
 enum class volume_action : std::uint8_t {
     inspect,
-    commit,    ///< while the processes go on
-    refresh,   ///< restarts the replicas that lack a version, or have files open for writing
-    reload,    ///< restarts all replicas. Each finishes its requests and commits first
-    update,    ///< brings the latest versions into the folders of the running processes
-    catch_up,  ///< for daemons: `commit` for the replicas that write the named volume, except with --commit-every 0
+    commit,   ///< while the processes go on
+    refresh,  ///< restarts the replicas that lack a version, or have files open for writing
+    reload,   ///< restarts all replicas. Each finishes its requests and commits first
+    update,   ///< brings the latest versions into the folders of the running processes
 };
 
 /// Sent in calls, as is the next.
@@ -40,5 +39,21 @@ struct volume_answer {
 covey::task<volume_answer> control_volumes(covey::context& ctx, volume_order order);
 /// The same for daemons.
 covey::task<volume_answer> order_app_volumes(covey::context& ctx, volume_order order);
+
+/// Of one start on one daemon. Sent in calls.
+struct volume_state {
+    std::string job;
+    bool has_ended = false;
+    std::string waits_for;           ///< before its processes start
+    std::string failure;             ///< of the latest commit
+    std::string warning;             ///< the latest one
+    std::int64_t commit_age_ms = 0;  ///< since the volumes last had all of its writes
+    std::uint64_t pauses = 0;
+    std::int64_t paused_us = 0;
+};
+
+/// A remote function that needs the deploy role, or is limited to a user's own jobs and apps. Starts that have ended with a failure or
+/// warning are listed for an hour.
+std::vector<volume_state> tell_volume_states(covey::context& ctx);
 
 }  // namespace peerd

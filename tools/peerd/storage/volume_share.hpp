@@ -34,7 +34,6 @@ public:
     /// Returns true if a new start could see other files than this one.
     covey::task<bool> differs_from_volumes();
     bool is_ending() const { return m_has_ended.is_set() || roots().is_ending; }
-    bool commits_regularly(const std::string& volume) const;
 
     // In volume_space.cpp.
     /// Returns the workspaces in which it writes if those are its processes.
@@ -69,21 +68,14 @@ private:
     covey::task<void> tell_of_growth();
     covey::task<std::string> commit_outputs();
     void compare_outputs();
-    covey::task<void> tell_of_temporary_targets();
     covey::task<std::string> agree_on_last_commit();
     covey::task<std::string> ask_shares(rank_commit_step step);
     covey::task<void> ask_share(const job_share& which, rank_commit_step step, std::string& first_failure);
     covey::task<void> finish_other_shares();
 
     // In volume_control.cpp.
-    struct ordered_commit {
-        covey::event is_done;
-        bool reloads = false;  // in place of the commit
-        std::string failure;
-        std::map<std::string, std::uint64_t> versions;
-    };
-    static covey::task<void> serve_commit(std::shared_ptr<share> self, std::shared_ptr<ordered_commit> order);
-    covey::task<void> reload_in_place();
+    /// Returns why that has failed, or an empty text.
+    covey::task<std::string> reload_in_place(volume_answer* answer);
     /// Makes the job start from all that the apps have written to its read-only volumes.
     covey::task<void> catch_up_with_apps();
     /// Adds them to the job's record.

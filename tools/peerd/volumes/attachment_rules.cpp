@@ -195,6 +195,7 @@ private:
     std::string describe(const rival& other) const {
         if (other.claim->mode == mount_mode::exclusive) return "alone";
         if (other.claim->mode == mount_mode::shared) return "from several daemons";
+        if (m_next.claims.at(0).mode == mount_mode::exclusive) return "now, because this must be alone";
         if (other.relation == claim_relation::joins) return "on a daemon where this cannot run";
         return other.who->owner != m_next.owner ? "for another owner" : "in a folder that this cannot share";
     }

@@ -43,13 +43,17 @@ bool write_differences(int file, covey::bytes_view wanted, covey::bytes_view fou
 
 }  // namespace
 
-bool update_copy(int from, const struct stat& status, const std::string& to, const std::string& name, const std::function<void()>& check) {
-    const covey::util::descriptor copy(open(to.c_str(), O_RDWR | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0600));
+covey::util::descriptor open_copy(const std::string& path) {
+    return covey::util::descriptor(open(path.c_str(), O_RDWR | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0600));
+}
+
+bool update_copy(int from, const struct stat& status, const covey::util::descriptor& copy, const std::string& name,
+                 const std::function<void()>& check) {
     struct stat before{};
     if (!copy || fstat(copy.get(), &before) != 0) volumes::throw_file_error("copy", name);
     const bool has_holes = status.st_blocks * 512 < status.st_size;
     const std::int64_t growth = has_holes ? (status.st_blocks - before.st_blocks) * 512 : status.st_size - before.st_size;
-    if (growth > 0) require_room("a copy of " + name, to, static_cast<std::uint64_t>(growth));
+    if (growth > 0) require_room("a copy of " + name, volumes::path_of_descriptor(copy.get()), static_cast<std::uint64_t>(growth));
     bool has_changed = before.st_size != status.st_size;
     if (has_changed && ftruncate(copy.get(), status.st_size) != 0) volumes::throw_file_error("copy", name);
     const auto size = static_cast<std::uint64_t>(status.st_size), old_size = static_cast<std::uint64_t>(before.st_size);

@@ -142,13 +142,12 @@ covey::task<std::string> host_folders::commit_group(attempt* now) {
 
 covey::task<std::string> host_folders::commit(writer asking, occasion why, mounted_volume::steps which,
                                               folder_clock::time_point not_before) {
-    folder_list own;
-    for (const folder_writer::mount& each : asking->mounts) own.push_back(each.folder);
+    const folder_list own = asking->folders();
     // If it fails with the other volumes of its neighbours, it goes on without those.
     for (bool takes_neighbours = true;; takes_neighbours = false) {
         const group held = co_await lock(own, takes_neighbours);
         for (const std::shared_ptr<host_folder>& each : own) {
-            if (const std::lock_guard lock(m_mutex); each->is_refused) co_return each->failure;
+            if (each->is_refused) co_return each->failure;
         }
         if (std::ranges::all_of(own, [not_before](const auto& each) { return each->committed_at > not_before; })) co_return std::string();
         attempt now{*asking, held, why, which};
@@ -165,24 +164,17 @@ covey::task<std::string> host_folders::finish(writer done) {
         const std::lock_guard lock(m_mutex);
         return std::ranges::any_of(folder.writers, [](const writer& each) { return !each->has_ended; });
     };
-    folder_list own;
-    for (const folder_writer::mount& each : done->mounts) {
-        own.push_back(each.folder);
-        const folder_clock::duration rest = std::min<folder_clock::duration>(each.folder->rests_until.load() - folder_clock::now(), 5s);
-        if (rest > 0s && has_neighbours(*each.folder)) co_await covey::schedule_after(rest);
+    const folder_list own = done->folders();
+    for (const std::shared_ptr<host_folder>& each : own) {
+        const folder_clock::duration rest = std::min<folder_clock::duration>(each->rests_until.load() - folder_clock::now(), 5s);
+        if (rest > 0s && has_neighbours(*each)) co_await covey::schedule_after(rest);
     }
     std::string failure = co_await commit(done, occasion::end, mounted_volume::steps::both, ended_at);
     // Neighbours that were stopped for the same cause end in a moment, and then all can say where the files are.
     for (const std::shared_ptr<host_folder>& each : own) {
-        const auto is_dying = [&] {
-            std::unique_lock lock(m_mutex);
-            const bool is_refused = each->is_refused;
-            lock.unlock();
-            return is_refused && has_neighbours(*each);
-        };
-        while (is_dying() && folder_clock::now() - ended_at < 30s) co_await covey::schedule_after(20ms);
+        while (each->is_refused && has_neighbours(*each) && folder_clock::now() - ended_at < 30s) co_await covey::schedule_after(20ms);
     }
-    const group held = co_await lock(std::move(own), false);
+    const group held = co_await lock(own, false);
     const auto is_abandoned = [this](const host_folder& folder) {
         const std::lock_guard lock(m_mutex);
         return std::ranges::all_of(folder.writers,
@@ -195,9 +187,9 @@ covey::task<std::string> host_folders::finish(writer done) {
             mounted_volume& files = folder.files.value();
             const folder_tracker::place& where = files.tracker()->where();
             for (const std::string& path : each.paths) files.remove_temporary_path(path);
-            if (failure.empty() && each.is_joined &&
-                !is_same_file(each.top.get(), volumes::open_below(where.top, where.path, O_PATH | O_DIRECTORY).get()))
-                failure = "another job has removed or replaced the folder of the volume " + folder.how.name + " while this one wrote there";
+            const descriptor top = volumes::open_below(where.top, where.path, O_PATH | O_DIRECTORY);
+            if (failure.empty() && (!top || (each.is_joined && !is_same_file(each.top.get(), top.get()))))
+                failure = "the folder of the volume " + folder.how.name + " was removed or replaced; change only the files in it";
             if (failure.empty() || folder.committed_at > ended_at || !is_abandoned(folder)) continue;
             if (!std::exchange(folder.is_kept, true)) {
                 refuse(folder, failure);

@@ -84,17 +84,24 @@ void copy_with_attributes(int root, const std::string& path, const std::string& 
     const covey::util::descriptor file = open_listed(root, path);
     struct stat status{};
     if (!file || fstat(file.get(), &status) != 0) volumes::throw_file_error("read", path);
-    update_copy(file.get(), status, to, path, {});
+    update_copy(file.get(), status, open_copy(to), path, {});
     const std::array times{status.st_atim, status.st_mtim};
     utimensat(AT_FDCWD, to.c_str(), times.data(), 0);
     chmod(to.c_str(), (status.st_mode & 0777) | S_IRUSR);
 }
 
+/// Returns true if it has given the owner a missing permission to read.
+bool allow_reading(int root, const std::string& path) {
+    const covey::util::descriptor file = volumes::open_below(root, path, O_PATH);
+    struct stat status{};
+    if (!file || fstat(file.get(), &status) != 0) return false;
+    const mode_t needed = S_ISDIR(status.st_mode) ? S_IRUSR | S_IXUSR : S_ISREG(status.st_mode) ? S_IRUSR : 0;
+    return (status.st_mode & needed) != needed && chmod(volumes::path_of_descriptor(file.get()).c_str(), status.st_mode | needed) == 0;
+}
+
 bool link_below(int root, const std::string& path, const std::string& to) {
-    const std::size_t slash = path.rfind('/');
-    const covey::util::descriptor parent =
-        volumes::open_below(root, slash == path.npos ? "." : path.substr(0, slash), O_PATH | O_DIRECTORY);
-    return parent && linkat(parent.get(), path.c_str() + (slash + 1), AT_FDCWD, to.c_str(), 0) == 0;
+    const covey::util::descriptor parent = volumes::open_parent(root, path);
+    return parent && linkat(parent.get(), volumes::name_in_parent(path), AT_FDCWD, to.c_str(), 0) == 0;
 }
 
 }  // namespace
@@ -245,7 +252,7 @@ bool folder_tracker::copy_file(const std::string& path, taken_entry& next, pass&
     if (!m_staging) m_staging.emplace(now.how.scratch);
     if (!next.copy) shared = next.copy = std::make_shared<private_copy>(m_staging->path() + "/" + std::to_string(++m_copies_made));
     ++next.copy->revision;  // an update that throws may have changed it
-    if (!update_copy(file.get(), status, next.copy->path, path, now.how.check)) --next.copy->revision;
+    if (!update_copy(file.get(), status, open_copy(next.copy->path), path, now.how.check)) --next.copy->revision;
     next.revision = next.copy->revision;
     return true;
 }
@@ -371,7 +378,11 @@ folder_tracker::changes folder_tracker::final_changes() {
         return found;
     }
     for (auto& [path, stamp] : m_known) stamp = m_trusts_times || stamp == stamp_of_layer ? stamp : unknown_stamp;
-    const volumes::folder_listing listed = list(found.folder.get());
+    volumes::folder_listing listed;
+    const auto allow = [&found](const std::string& path) { return allow_reading(found.folder.get(), path); };
+    do {
+        listed = list(found.folder.get());
+    } while (std::ranges::count_if(listed.left_out, [&](const auto& each) { return holds_for_any_level(each.first, allow); }) != 0);
     if (!listed.is_whole) throw covey::storage::storage_error("its folder is still being written");
     found.local = volumes::find_changes(listed, m_known, volumes::path_of_descriptor(found.folder.get()));
     found.notes = notes_on(listed);

@@ -1,12 +1,10 @@
 #include <peerd/volumes/folder_update.hpp>
 
-#include <peerd/common/disk_space.hpp>
 #include <peerd/records/record_store.hpp>
 
 #include <covey/util/hex.hpp>
 
 #include <fcntl.h>
-#include <sys/sendfile.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -15,9 +13,7 @@ namespace peerd {
 namespace {
 
 struct folder_slot {
-    folder_slot(int root, const std::string& path)
-        : name(path.substr(path.rfind('/') + 1)),
-          parent(volumes::open_below(root, name == path ? "." : path.substr(0, path.rfind('/')), O_RDONLY | O_DIRECTORY)) {}
+    folder_slot(int root, const std::string& path) : name(volumes::name_in_parent(path)), parent(volumes::open_parent(root, path)) {}
 
     std::optional<volumes::local_file> find() const {
         struct stat status{};
@@ -32,17 +28,6 @@ struct folder_slot {
 std::array<timespec, 2> times_of_entry(const volumes::file_entry& entry) {
     const volumes::file_time time = entry.modified.value_or(volumes::file_time());
     return {{{0, UTIME_OMIT}, {time.seconds, time.nanoseconds}}};
-}
-
-void copy_with_holes(int from, int to, const std::string& path) {
-    struct stat status{};
-    if (fstat(from, &status) != 0 || ftruncate(to, status.st_size) != 0) volumes::throw_file_error("copy", path);
-    require_room("a copy of " + path, volumes::path_of_descriptor(to), static_cast<std::uint64_t>(status.st_blocks) * 512);
-    for (std::uint64_t at = 0; (at = volumes::find_data(from, at)) < static_cast<std::uint64_t>(status.st_size);) {
-        auto position = static_cast<off_t>(at);
-        if (lseek(to, position, SEEK_SET) < 0 || sendfile(to, from, &position, 1 << 20) <= 0) volumes::throw_file_error("copy", path);
-        at = static_cast<std::uint64_t>(position);
-    }
 }
 
 }  // namespace
@@ -74,9 +59,10 @@ void folder_update::prepare(const std::string& source) {
             continue;
         }
         const covey::util::descriptor from = volumes::open_below(volumes::open_folder(source).get(), path, O_RDONLY);
-        const covey::util::descriptor to = volumes::open_below(m_folder.get(), name, O_WRONLY | O_CREAT | O_EXCL);
-        if (!from || !to) volumes::throw_file_error("copy", path);
-        copy_with_holes(from.get(), to.get(), path);
+        const covey::util::descriptor to = volumes::open_below(m_folder.get(), name, O_RDWR | O_CREAT | O_EXCL);
+        struct stat status{};
+        if (!from || !to || fstat(from.get(), &status) != 0) volumes::throw_file_error("copy", path);
+        update_copy(from.get(), status, to, path, {});
         set_attributes(to.get(), path, *entry);
     }
 }

@@ -40,6 +40,12 @@ descriptor open_inner_folder(int top, const std::string& path, std::uint32_t own
 
 }  // namespace
 
+std::vector<std::shared_ptr<host_folder>> folder_writer::folders() const {
+    std::vector<std::shared_ptr<host_folder>> all(mounts.size());
+    std::ranges::transform(mounts, all.begin(), &mount::folder);
+    return all;
+}
+
 job_roots host_folders::group::roots(bool insists) const {
     job_roots all{.is_changing = false, .is_suspended = true, .is_ending = !insists};
     for (const writer& each : writers) {
@@ -97,13 +103,12 @@ covey::task<void> host_folders::attach(writer next) {
 
 covey::task<joined_folder> host_folders::enter(folder_writer::mount* mount, std::uint32_t other_user, std::vector<std::string> paths) {
     host_folder& folder = *mount->folder;
-    folder_list only(1, mount->folder);
-    const group held = co_await lock(std::move(only), false);
+    const group held = co_await lock(mount->folder);
     mounted_volume& files = folder.files.value();
     co_await files.store().refresh();
     if (files.is_fenced(mount->how.folder))
         refuse(folder, "cannot commit the volume " + folder.how.name + ": a later writer has gone on without this daemon");
-    if (const std::lock_guard guard(m_mutex); folder.is_refused) throw covey::error(covey::errc::unreachable, folder.failure);
+    if (folder.is_refused) throw covey::error(covey::errc::unreachable, folder.failure);
     co_await absorb_into(&held);
     joined_folder found;
     const std::function<void()> find = [&] {
@@ -162,7 +167,7 @@ void host_folders::log(const host_folder& folder, const std::string& line) const
 
 void host_folders::refuse(host_folder& folder, const std::string& cause) {
     std::unique_lock lock(m_mutex);
-    if (std::exchange(folder.is_refused, true)) return;
+    if (folder.is_refused.exchange(true)) return;
     folder.failure = cause;
     const std::vector<writer> all = folder.writers;
     lock.unlock();
@@ -249,16 +254,13 @@ covey::task<void> host_folders::absorb(std::string volume) {
     const folder_list all = open_folders(volume);
     for (const std::shared_ptr<host_folder>& each : all) {
         if (each->is_private) continue;
-        folder_list only(1, each);
-        const group held = co_await lock(std::move(only), false);
+        const group held = co_await lock(each);
         if (std::ranges::count(open_folders(volume), each) != 0) co_await absorb_into(&held);
     }
 }
 
 covey::task<void> host_folders::update(writer asking, std::vector<mounted_volume*> others) {
-    folder_list own;
-    for (const folder_writer::mount& each : asking->mounts) own.push_back(each.folder);
-    group held = co_await lock(std::move(own), false);
+    group held = co_await lock(asking->folders(), false);
     if (held.writers.empty()) held.writers.push_back(asking);
     for (const std::shared_ptr<host_folder>& each : held.folders) others.push_back(&each->files.value());
     const mounted_volume::update_options how{[&held] { return held.roots(false); }, m_scratch};
@@ -269,17 +271,14 @@ covey::task<std::optional<bool>> host_folders::add_files(std::string volume, vol
     const folder_list all = open_folders(volume);
     for (const std::shared_ptr<host_folder>& each : all) {
         const auto is_in_it = [&each](const auto& change) { return volumes::is_within(change.first, each->how.folder); };
-        if (std::ranges::none_of(added, is_in_it)) continue;
-        if (each->is_private) continue;
-        folder_list only(1, each);
-        const group held = co_await lock(std::move(only), false);
+        if (each->is_private || std::ranges::none_of(added, is_in_it)) continue;
+        const group held = co_await lock(each);
         if (std::ranges::count(open_folders(volume), each) == 0) continue;
         const mounted_volume::update_options how{[&held] { return held.roots(true); }, m_scratch};
         each->files.value().store().set_author(author);
         for (int tries = 1;; ++tries) {
             try {
-                const bool is_added = co_await each->files.value().add_files(added, &how);
-                co_return is_added;
+                co_return co_await each->files.value().add_files(added, &how);
             } catch (const job_in_transition&) {
                 if (tries == 50) co_return false;
             }
@@ -290,9 +289,7 @@ covey::task<std::optional<bool>> host_folders::add_files(std::string volume, vol
 }
 
 covey::task<bool> host_folders::differs_from_volumes(writer asking) {
-    folder_list own;
-    for (const folder_writer::mount& each : asking->mounts) own.push_back(each.folder);
-    const group held = co_await lock(std::move(own), false);
+    const group held = co_await lock(asking->folders(), false);
     for (const std::shared_ptr<host_folder>& each : held.folders) {
         mounted_volume& files = each->files.value();
         co_await files.store().refresh();

@@ -38,6 +38,8 @@ struct folder_writer {
     std::atomic<std::chrono::milliseconds> rest{};  ///< which it gets after the latest look at its files
     volumes::joint_commits announced;               ///< guarded by the locks of its folders
     std::atomic<bool> is_done{false};               ///< it has made its last commit
+
+    std::vector<std::shared_ptr<host_folder>> folders() const;
 };
 
 struct host_folder {
@@ -56,10 +58,10 @@ struct host_folder {
     bool is_kept = false;
     std::string kept_note;  ///< says where
     std::atomic<folder_clock::time_point> rests_until{};
+    std::atomic<bool> is_refused{false};
 
     // Guarded by the mutex of host_folders.
     stage now = stage::fetching;
-    bool is_refused = false;
     std::vector<std::shared_ptr<folder_writer>> writers;
 };
 
@@ -121,6 +123,7 @@ private:
     folder_list open_folders(const std::string& volume) const;
     folder_list connected_to(folder_list folders) const;
     covey::task<group> lock(folder_list folders, bool takes_neighbours);
+    covey::task<group> lock(const std::shared_ptr<host_folder>& only) { return lock({only}, false); }
     /// It tries again while writers start or end.
     covey::task<void> absorb_into(const group* held);
     /// Stops its writers. Call it with its lock held.

@@ -62,14 +62,14 @@ void kept_files::trim() const {
     constexpr std::size_t max_folders = 1000;
     const std::vector<kept_folder> all = list();
     for (std::size_t i = 0; i < all.size() && (all.size() - i > max_folders || all[i].time_s < std::time(nullptr) - lifetime_s); ++i)
-        remove_tree(m_directory + "/" + all[i].id);
+        remove(all[i].id);
 }
 
 kept_reply kept_files::apply(kept_operation what, const std::string& id, const std::string& path, std::uint64_t position) const {
     kept_reply reply;
     const covey::util::descriptor top = volumes::open_folder(m_directory + "/" + id + "/files");
     if (what == kept_operation::remove) {
-        remove_tree(m_directory + "/" + id);
+        remove(id);
     } else if (what == kept_operation::list_entries) {
         for (const auto& [name, file] : volumes::list_folder(top.get()).files) {
             const volumes::file_entry& entry = file.entry;

@@ -16,20 +16,7 @@ namespace peerd {
 
 namespace {
 
-std::string path_in_left_volume(const mount_facts& facts, const std::string& local) {
-    return facts.folder.empty() || local.empty() ? facts.folder + local : facts.folder + "/" + local;
-}
-
 /// The time 0 stands for one that the volume does not have.
-volumes::file_set read_left_layer(const mount_facts& facts) {
-    if (facts.layer.empty()) return {};
-    const std::string path = covey::detail::images::parent_of(facts.layer) + "/manifest";
-    const std::string stored = covey::detail::images::read_text(path, std::filesystem::file_size(path));
-    volumes::file_set files = volumes::manifest::decode(covey::as_bytes_view(stored), path).files;
-    volumes::complete_files(files, 0);
-    return files;
-}
-
 bool has_attributes_of(const volumes::file_entry& entry, const volumes::file_entry* base) {
     return base != nullptr && base->kind == entry.kind && base->target == entry.target &&
            (base->modified == volumes::file_time() || (base->modified == entry.modified && base->mode == entry.mode));
@@ -53,10 +40,11 @@ volumes::local_changes find_left_changes(int root, const left_volume& left) {
     for (const auto& [path, file] : listed.files) {
         volumes::file_entry entry = file.entry;
         make_link_relative(entry, path, facts.temporary_paths);
-        const volumes::file_entry* const base = volumes::find_file(left.base, path_in_left_volume(facts, path));
+        const volumes::file_entry* const base = volumes::find_file(left.base, volumes::path_below(facts.folder, path));
         const bool is_file = entry.kind == volumes::entry_kind::file;
         if (has_attributes_of(entry, base) && !(is_file && may_be_edited(listed, path, facts.began_ns))) continue;
-        changes[path_in_left_volume(facts, path)] = {std::move(entry), path, file.size(), volumes::local_change::source_state::copied};
+        changes[volumes::path_below(facts.folder, path)] = {std::move(entry), path, file.size(),
+                                                            volumes::local_change::source_state::copied};
     }
     const std::size_t prefix = facts.folder.empty() ? 0 : facts.folder.size() + 1;
     for (const auto& each : left.base) {
@@ -96,8 +84,9 @@ left_start keep_left_workspace(const std::string& top, std::vector<mount_record:
         const int seen = is_overlay ? mounts->top.get() : plain.get();
         // After a power cut, the files need not be a state that a disk could have: an overlay ignores fsync, and a copy is not synced.
         if (facts.boot != boot_of_machine()) facts.may_commit = false;
-        const volumes::file_set layer = read_left_layer(facts);
-        for (const auto& [path, entry] : layer) left.base.emplace_hint(left.base.end(), path_in_left_volume(facts, path), entry);
+        const volumes::file_set layer =
+            facts.layer.empty() ? volumes::file_set() : read_tree_files(covey::detail::images::parent_of(facts.layer), 0);
+        for (const auto& [path, entry] : layer) left.base.emplace_hint(left.base.end(), volumes::path_below(facts.folder, path), entry);
         for (const auto& [path, entry] : record.committed) volumes::apply_change(left.base, path, entry);
         const covey::util::descriptor root = volumes::open_below(seen, facts.path, O_PATH | O_DIRECTORY);
         if (root) left.changes = find_left_changes(root.get(), left);

@@ -4,7 +4,6 @@
 #include <peerd/common/observer.hpp>
 #include <peerd/launch/job_report.hpp>
 #include <peerd/volumes/counted_storage.hpp>
-#include <peerd/volumes/dangling_links.hpp>
 
 #include <covey/durable/error.hpp>
 #include <covey/sched/blocking.hpp>
@@ -14,7 +13,7 @@
 #include <algorithm>
 #include <filesystem>
 
-#include <fcntl.h>
+#include <sys/stat.h>
 
 namespace peerd {
 
@@ -49,19 +48,14 @@ covey::task<void> mounted_volume::open(std::vector<volumes::volume_fence> fences
 }
 
 covey::task<std::string> mounted_volume::describe_start() const {
-    const std::string line = "it starts from ", volume = " of the volume " + m_how.name;
     const auto history = co_await volumes::read_history(&m_store, m_store.version(), 16);
-    for (const auto& [number, note] : history) {
-        if (note.changes == 0) continue;
-        const std::int64_t age_s = std::max<std::int64_t>(wall_clock_ms() - note.time_ms, 0) / 1000;
-        co_return (line + "version ")
-            .append(std::to_string(number))
-            .append(volume)
-            .append(", which was committed ")
-            .append(std::to_string(age_s))
-            .append(" s ago");
-    }
-    co_return line + "version " + std::to_string(m_store.version()) + volume + (m_tree ? "" : ", which is empty");
+    const auto last = std::ranges::find_if(history, [](const auto& each) { return each.second.changes != 0; });
+    const bool is_known = last != history.end();
+    std::string line =
+        "it starts from version " + std::to_string(is_known ? last->first : m_store.version()) + " of the volume " + m_how.name;
+    if (!is_known) co_return line + (m_tree ? "" : ", which is empty");
+    co_return line + ", which was committed " + std::to_string(std::max<std::int64_t>(wall_clock_ms() - last->second.time_ms, 0) / 1000) +
+        " s ago";
 }
 
 covey::task<void> mounted_volume::fetch(tree_cache* cache) {
@@ -104,7 +98,7 @@ volumes::file_set mounted_volume::select_folder(const volumes::file_set& files) 
         is_folder = level == nullptr || level->kind == volumes::entry_kind::folder;
     }
     if (!is_folder) throw_failure(failure_code::bad_argument, name + " is not a folder in it", "mount the folder around it");
-    if (const std::string link = find_link_to_other_folder(files, m_folder); !link.empty() && !m_fetched_version)
+    if (const std::string link = volumes::find_link_to_other_folder(files, m_folder); !link.empty() && !m_fetched_version)
         m_around.warn_of_link(shown_path_of(stored_path_of(link)) + " is a link to a folder of the volume " + m_how.name +
                               " that this mount lacks; mount the folder around both");
     const volumes::file_entry* const own = volumes::find_file(files, m_folder);
@@ -158,10 +152,6 @@ void mounted_volume::keep_record(const std::string& path, mount_facts facts) {
 }
 
 // ---- Paths
-
-std::string mounted_volume::stored_path_of(const std::string& local) const {
-    return m_folder.empty() || local.empty() ? m_folder + local : m_folder + "/" + local;
-}
 
 std::string mounted_volume::local_path_of(const std::string& path) const {
     return m_folder.empty() ? path : path.substr(std::min(path.size(), m_folder.size() + 1));
@@ -257,9 +247,6 @@ void mounted_volume::prepare(staged_changes& next) {
     volumes::local_changes changes;
     for (auto& [path, change] : next.found.local) {
         if (change.entry && change.entry->kind == volumes::entry_kind::link) make_link_relative(*change.entry, path, m_temporary_paths);
-        look_for_temporary_path(path, change);
-        if (change.entry && !m_temporary_paths.empty() && ("/" + path).ends_with("/pyvenv.cfg") && m_how.path != ".")
-            note(path, "belongs to a virtual environment, which works only at one path; give the volume an absolute one");
         const std::string stored = stored_path_of(path);
         if (!stored.empty() && !volumes::is_contained(stored))
             throw std::runtime_error("a path in its folder " + m_folder + " is too long");
@@ -269,22 +256,6 @@ void mounted_volume::prepare(staged_changes& next) {
     next.upload.emplace(
         m_store, std::move(changes), [this](const std::string& path) { return m_doubted.contains(path) ? nullptr : base_of(path); },
         m_storing);
-}
-
-/// An app that has stored its volume's path would look there in vain at its next start.
-void mounted_volume::look_for_temporary_path(const std::string& path, const volumes::local_change& change) {
-    constexpr std::uint64_t max_bytes = 64 << 10;
-    if (!m_around.alert || m_temporary_paths.empty() || m_searches_left == 0 || !change.entry ||
-        change.entry->kind != volumes::entry_kind::file || change.size > max_bytes || path.ends_with("log") || path.ends_with(".pyc"))
-        return;
-    --m_searches_left;
-    const covey::util::descriptor file(::open(change.source.c_str(), O_RDONLY | O_NONBLOCK | O_NOFOLLOW | O_CLOEXEC));
-    covey::storage::bytes data(change.size);
-    if (!file || covey::util::read_all(file.get(), data) < 0 || covey::as_text(data).find(m_temporary_paths[0]) == std::string::npos)
-        return;
-    m_searches_left = 0;
-    m_around.alert(shown_path_of(stored_path_of(path)) + " has the absolute path of the volume " + m_how.name +
-                   ", which is another at each start; give the volume an absolute path, and correct that file");
 }
 
 void mounted_volume::note(const std::string& path, const std::string& what) {

@@ -29,7 +29,6 @@ public:
     struct surroundings {
         logger log;
         logger warn_of_link;  ///< which leads nowhere
-        logger alert;         ///< of a stored path that changes with each start; may be empty
         /// Not empty: it holds a job's outputs, which replace what others have committed, and this is told so.
         std::function<void()> on_replaced;
         std::function<std::vector<std::uint64_t>()> find_pins;
@@ -59,8 +58,7 @@ public:
     std::string inner_folder(const std::string& folder) const;
     /// Fills a folder where the tree cannot be shared.
     covey::task<void> copy_to(std::string folder, tree_cache* cache);
-    /// Begins to follow the changes. Links to `temporary_paths` will be stored as relative ones. The first changes with each start.
-    /// Blocks.
+    /// Begins to follow the changes. Links to `temporary_paths` will be stored as relative ones. Blocks.
     void track(folder_tracker::place where, std::vector<std::string> temporary_paths);
     /// After that: completes the facts, and keeps them in that file while this exists. Blocks.
     void keep_record(const std::string& path, mount_facts facts);
@@ -126,7 +124,7 @@ private:
     std::string local_path_of(const std::string& path) const;
     const volumes::file_entry* base_of(const std::string& path) const;
     /// @}
-    std::string stored_path_of(const std::string& local) const;
+    std::string stored_path_of(const std::string& local) const { return volumes::path_below(m_folder, local); }
     covey::task<void> stage(bool is_still);
     void prepare(staged_changes& next);
     covey::task<void> publish();
@@ -137,7 +135,6 @@ private:
     covey::task<void> check();
     /// Throws `fenced` unless the changes may follow the store's version. Blocks.
     void inspect_changes(const volumes::file_changes& staged);
-    void look_for_temporary_path(const std::string& path, const volumes::local_change& change);
     /// For a commit that has failed, but may have arrived.
     void doubt(const volumes::file_changes& changes);
     // In volume_reload.cpp.
@@ -162,7 +159,6 @@ private:
     std::optional<mount_record> m_record;
     inlet m_inlet;
     std::vector<std::string> m_temporary_paths;
-    unsigned m_searches_left = 1000;  // of files for the first of those
     std::uint64_t m_next_growth_check = std::uint64_t{256} << 20;
     bool m_is_refused = false;
     std::set<std::string> m_noted;

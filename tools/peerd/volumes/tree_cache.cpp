@@ -57,6 +57,13 @@ std::string boot_of_machine() {
     return id.empty() ? covey::util::to_hex(random_id()) : id.substr(0, id.find('\n'));
 }
 
+volumes::file_set read_tree_files(const std::string& tree, std::int64_t seconds) {
+    const std::string stored = images::read_text(tree + "/manifest", std::filesystem::file_size(tree + "/manifest"));
+    volumes::file_set files = volumes::manifest::decode(covey::as_bytes_view(stored), tree).files;
+    volumes::complete_files(files, seconds);
+    return files;
+}
+
 struct tree_cache::build {
     volumes::file_set files;
     std::string path{};
@@ -124,12 +131,10 @@ void tree_cache::choose_earlier_tree(build& next) {
     if (path.empty()) return;
     next.earlier = hold(path);
     try {
-        const std::string stored = images::read_text(path + "/manifest", std::filesystem::file_size(path + "/manifest"));
-        next.earlier_files = volumes::manifest::decode(covey::as_bytes_view(stored), path).files;
+        next.earlier_files = read_tree_files(path, latest.built);
     } catch (const std::exception&) {
         return;  // it is damaged, or has just been evicted
     }
-    volumes::complete_files(next.earlier_files, latest.built);
     using use = volumes::local_copy::use;
     next.nearby = {files_of_tree(path, latest.prefix), &next.earlier_files, latest.boot == m_boot ? use::link : use::verify};
 }

@@ -22,6 +22,8 @@ struct cached_tree {
 
 /// Returns a text that changes when the machine restarts.
 std::string boot_of_machine();
+/// Returns the files of the tree around a `layer`, completed with that time. Blocks. Throws std::runtime_error.
+volumes::file_set read_tree_files(const std::string& tree, std::int64_t seconds);
 /// Returns about the space that the entry takes on a disk.
 std::uint64_t disk_bytes_of(const volumes::file_entry& entry);
 

@@ -44,6 +44,10 @@ folder_listing list_folder(int folder, const std::function<bool(const std::strin
 util::descriptor open_folder(const std::string& path);
 /// Opens a contained path below a folder. Returns no descriptor on failure, and sets errno.
 util::descriptor open_below(int folder, const std::string& path, int flags);
+/// Opens the folder that has such a path.
+util::descriptor open_parent(int folder, const std::string& path);
+/// Returns the name of a path in that folder.
+inline const char* name_in_parent(const std::string& path) noexcept { return path.c_str() + (path.rfind('/') + 1); }
 /// Returns a path that leads to an open file, also in another mount namespace.
 std::string path_of_descriptor(int file);
 /// Returns the first position from `from` on that is not in a hole, or the maximum if there is none.

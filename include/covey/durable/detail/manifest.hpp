@@ -71,6 +71,10 @@ using file_set = std::map<std::string, file_entry>;
 /// Nothing stands for a removal. The empty path is the volume's own folder, of which only the mode is kept.
 using file_changes = std::map<std::string, std::optional<file_entry>>;
 
+/// Either may be empty, which stands for a folder itself.
+inline std::string path_below(const std::string& folder, const std::string& path) {
+    return folder.empty() || path.empty() ? folder + path : folder + "/" + path;
+}
 /// Returns null if the path is absent.
 const file_entry* find_file(const file_set& files, const std::string& path);
 /// Returns true if anything is below that path.
@@ -81,6 +85,8 @@ std::optional<std::string> resolve_links(const file_set& files, const std::strin
 file_set files_below(const file_set& files, const std::string& folder);
 /// Returns true if the target of the link at that relative path is outside the folder in which the path begins.
 bool leaves_its_tree(const std::string& path, const file_entry& link);
+/// Returns a link below `folder`, by its path there, that leads to a folder elsewhere in the volume; or an empty text.
+std::string find_link_to_other_folder(const file_set& files, const std::string& folder);
 /// Adds the folders that have no entry. Those, and the files of the first format, get that time, and a mode without `mask`.
 void complete_files(file_set& files, std::int64_t seconds, std::uint32_t mask = 022);
 /// A new entry replaces what is in its way. Removing a folder leaves what others have added to it.
@@ -124,8 +130,6 @@ struct manifest {
     std::uint64_t epoch = 0;
     version_note note;
 
-    /// Returns the token with which the job has last committed, or 0.
-    std::uint64_t token_of(const std::string& job) const;
     /// Returns false if the job has committed with a higher token.
     bool admits(const std::string& job, std::uint64_t token) const;
     /// The same, and records the writer.

@@ -66,8 +66,9 @@ public:
 
     /// Publishes changes whose chunks are stored. Without changes, it does so only if `always`. Returns false, and publishes nothing, if a
     /// prune may remove those chunks: store them again. `inspect` may be null. It runs when `latest()` is the version that the changes
-    /// would follow, and may block or throw.
-    task<bool> commit(const file_changes* changes, bool always = false, const std::function<void()>* inspect = nullptr);
+    /// would follow, and may block or throw. `edit` may be null too. It changes the rest of the next version, for any writer.
+    task<bool> commit(const file_changes* changes, bool always = false, const std::function<void()>* inspect = nullptr,
+                      const std::function<void(manifest&)>* edit = nullptr);
     /// Commits those of the fences that the volume lacks, if any, in a version with the same files. It must be refreshed.
     task<void> add_fences(std::vector<volume_fence> fences);
     /// Commits a new epoch.
@@ -89,8 +90,6 @@ private:
     void advance(version_chain chain, std::uint64_t version);
     bool has_safe_chunks(const file_changes& changes) const;
     task<bool> publish(const file_changes* changes, const std::function<void(manifest&)>* edit);
-    task<void> amend(const std::function<void(manifest&)>* edit);
-    task<void> wait_for_turn(unsigned attempt) const;
 
     storage::store m_store;
     volume_writer m_writer;

@@ -134,19 +134,10 @@ private:
         }
         for (const auto& [path, entry] : wanted) {
             const file_entry* const known = find_file(m_base, path);
-            if (plan.edited.contains(path) ||
-                (known != nullptr && (entry.modified ? known->is_same_as(entry) : is_same_file(*known, entry))))
-                continue;
-            plan.written.emplace(path, entry);
+            const bool is_known = known != nullptr && (entry.modified ? known->is_same_as(entry) : known->has_contents_of(&entry));
+            if (!is_known && !plan.edited.contains(path)) plan.written.emplace(path, entry);
         }
         return plan;
-    }
-
-    /// `stored` has no time.
-    static bool is_same_file(file_entry known, const file_entry& stored) {
-        known.modified.reset();
-        known.mode = (known.mode & 0100) != 0 ? 0777 : 0666;
-        return known.is_same_as(stored);
     }
 
     /// Adds the folders around a path, whose times would change otherwise.
@@ -161,10 +152,9 @@ private:
     }
 
     void remove_entry(const std::string& path) {
-        const std::size_t slash = path.rfind('/');
-        const util::descriptor parent = open_below(m_folder.get(), slash == path.npos ? "." : path.substr(0, slash), O_PATH | O_DIRECTORY);
+        const util::descriptor parent = open_parent(m_folder.get(), path);
         const int how = m_base.at(path).kind == entry_kind::folder ? AT_REMOVEDIR : 0;
-        if ((!parent || ::unlinkat(parent.get(), path.c_str() + (slash + 1), how) != 0) && errno != ENOENT && errno != ENOTEMPTY)
+        if ((!parent || ::unlinkat(parent.get(), name_in_parent(path), how) != 0) && errno != ENOENT && errno != ENOTEMPTY)
             throw_file_error("remove", path);
         m_base.erase(path);
         m_stamps.erase(path);

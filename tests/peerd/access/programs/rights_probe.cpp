@@ -21,8 +21,6 @@
 #include <peerd/storage/volume_changes.hpp>
 #include <peerd/storage/volume_control.hpp>
 #include <peerd/storage/volume_retention.hpp>
-#include <peerd/storage/volume_states.hpp>
-#include <peerd/storage/volume_users.hpp>
 
 #include <covey/call/detail/outgoing.hpp>
 #include <covey/call/service.hpp>
@@ -143,7 +141,6 @@ struct probe {
         use("peerd::find_volume_pins", find_volume_pins, mine);
         use("peerd::inspect_job", inspect_job, mine);
         use("peerd::list_secret_users", list_secret_users, mine);
-        use("peerd::require_no_job_on_volume", require_no_job_on_volume, mine, std::vector<std::string>());
         use("peerd::require_unused_volume", require_unused_volume, mine, std::vector<std::string>());
         use("peerd::spans_of_job", spans_of_job, mine, covey::peer_id());
         use("peerd::tell_app_details", tell_app_details, mine);

@@ -131,6 +131,10 @@ util::descriptor open_below(int folder, const std::string& path, int flags) {
     return opened;
 }
 
+util::descriptor open_parent(int folder, const std::string& path) {
+    return open_below(folder, path.find('/') == path.npos ? "." : path.substr(0, path.rfind('/')), O_PATH | O_DIRECTORY);
+}
+
 std::string path_of_descriptor(int file) { return "/proc/self/fd/" + std::to_string(file); }
 
 std::uint64_t find_data(int file, std::uint64_t from) {

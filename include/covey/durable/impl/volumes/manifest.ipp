@@ -82,6 +82,17 @@ file_set files_below(const file_set& files, const std::string& folder) {
     return below;
 }
 
+std::string find_link_to_other_folder(const file_set& files, const std::string& folder) {
+    const std::string prefix = folder + "/";
+    for (auto each = files.lower_bound(prefix); !folder.empty() && each != files.end() && each->first.starts_with(prefix); ++each) {
+        if (each->second.kind != entry_kind::link) continue;
+        std::string relative = each->first.substr(prefix.size());
+        const std::optional<std::string> target = resolve_links(files, each->first);
+        if (leaves_its_tree(relative, each->second) && target && has_files_below(files, *target)) return relative;
+    }
+    return {};
+}
+
 void complete_files(file_set& files, std::int64_t seconds, std::uint32_t mask) {
     const file_entry folder{entry_kind::folder, 0777 & ~mask, file_time{seconds, 0}};
     std::string_view known;  // a folder that is there, with those around it
@@ -121,13 +132,9 @@ bool is_contained(std::string_view path) {
     return true;
 }
 
-std::uint64_t manifest::token_of(const std::string& job) const {
-    std::uint64_t token = 0;
-    for (const auto& each : writers) token = each.first == job ? std::max(token, each.second) : token;
-    return token;
+bool manifest::admits(const std::string& job, std::uint64_t token) const {
+    return token == 0 || std::ranges::none_of(writers, [&](const auto& each) { return each.first == job && each.second > token; });
 }
-
-bool manifest::admits(const std::string& job, std::uint64_t token) const { return token == 0 || token_of(job) <= token; }
 
 bool manifest::admit(const std::string& job, std::uint64_t token) {
     constexpr std::size_t max_writers = 256;

@@ -1,5 +1,4 @@
 #include <covey/durable/detail/volume_prune.hpp>
-#include <covey/durable/detail/volume_transfer.hpp>
 #include <covey/durable/error.hpp>
 
 namespace covey::durable::detail {

@@ -190,34 +190,31 @@ task<bool> volume_store::publish(const file_changes* changes, const std::functio
     co_return true;
 }
 
-task<void> volume_store::wait_for_turn(unsigned attempt) const {
-    constexpr unsigned max_attempts = 100;
-    if (attempt >= max_attempts)
-        throw storage::storage_error("cannot commit to " + m_store.location() + ": too many others commit at the same time");
-    co_await schedule_after(std::chrono::microseconds(sortable_at(random_bytes(8)) % (std::uint64_t{5000} * attempt)));
-}
-
 void volume_store::require_admission() const {
     if (!m_latest.admits(m_writer.job, m_writer.token))
         throw fenced("cannot commit to " + m_store.location() + ": a later start of this job has committed");
 }
 
-task<bool> volume_store::commit(const file_changes* changes, bool always, const std::function<void()>* inspect) {
-    for (unsigned attempt = 1;; ++attempt) {
+task<bool> volume_store::commit(const file_changes* changes, bool always, const std::function<void()>* inspect,
+                                const std::function<void(manifest&)>* edit) {
+    constexpr unsigned max_attempts = 100;
+    for (unsigned attempt = 1; attempt <= max_attempts; ++attempt) {
         co_await refresh();
-        require_admission();
+        if (edit == nullptr) require_admission();
         if (changes->empty() && !always) co_return true;
         if (!has_safe_chunks(*changes)) co_return false;
         if (inspect != nullptr) co_await blocking(*inspect);
-        const bool is_published = co_await publish(changes, nullptr);
+        const bool is_published = co_await publish(changes, edit);
         if (is_published) co_return true;
-        co_await wait_for_turn(attempt);
+        co_await schedule_after(std::chrono::microseconds(sortable_at(random_bytes(8)) % (std::uint64_t{5000} * attempt)));
     }
+    throw storage::storage_error("cannot commit to " + m_store.location() + ": too many others commit at the same time");
 }
 
 task<void> volume_store::begin_epoch() {
     const std::function<void(manifest&)> begin = [](manifest& next) { ++next.epoch; };
-    co_await amend(&begin);
+    const file_changes none;
+    co_await commit(&none, true, nullptr, &begin);
 }
 
 task<void> volume_store::add_fences(std::vector<volume_fence> fences) {
@@ -225,17 +222,8 @@ task<void> volume_store::add_fences(std::vector<volume_fence> fences) {
     const std::function<void(manifest&)> add = [&fences](manifest& next) {
         for (const volume_fence& each : fences) next.admit(std::string(fence_prefix) + each.folder, each.token);
     };
-    if (!fences.empty()) co_await amend(&add);
-}
-
-task<void> volume_store::amend(const std::function<void(manifest&)>* edit) {
     const file_changes none;
-    for (unsigned attempt = 1;; ++attempt) {
-        co_await refresh();
-        const bool is_published = co_await publish(&none, edit);
-        if (is_published) co_return;
-        co_await wait_for_turn(attempt);
-    }
+    if (!fences.empty()) co_await commit(&none, true, nullptr, &add);
 }
 
 task<void> volume_store::register_user() const {
@@ -253,8 +241,12 @@ task<storage::bytes> volume_store::read_chunk(chunk_name name, std::string path)
         if (data && digest_of(*data) != name.hash) data.reset();
     };
     co_await blocking(verify);
-    if (!data) throw storage::corrupt(m_store.location() + "/" + chunk_key(name) + ", a part of " + path + ", is missing or altered");
-    co_return std::move(*data);
+    if (data) co_return std::move(*data);
+    volume_store now(m_store);
+    co_await now.refresh();
+    if (now.latest().epoch != m_latest.epoch)
+        throw storage::storage_error("cannot read " + path + ": " + m_store.location() + " was pruned meanwhile; read it again");
+    throw storage::corrupt(m_store.location() + "/" + chunk_key(name) + ", a part of " + path + ", is missing or altered");
 }
 
 /// Asking first lets an interrupted upload continue.
