@@ -245,7 +245,7 @@ private:
 
 TEST_CASE("the writes of successful writers are in the history, in an order that one disk could have had") {
     int successes = 0, joins = 0, refusals = 0;
-    covey_test::run_seeds(20, [&](std::uint64_t seed) {
+    covey_test::run_seeds(100, [&](std::uint64_t seed) {
         INFO("COVEY_SIM_SEED=" << seed);
         history drawn(seed);
         drawn.run();

@@ -402,10 +402,16 @@ job_scheduler::decision job_scheduler::plan(const record_map& active, time now, 
             const attempt_report* const attempt = attempt_on(share.daemon, job);
             return (attempt == nullptr || !attempt->is_refused()) && !why_lost(job, share, now).empty();
         };
-        const bool may_be_lost =
-            job.phase == job_phase::running && !job.spec.settings.volumes.empty() && std::ranges::any_of(job.shares, is_lost);
+        // A job can end with its main process, while the daemon of a worker is cut off.
+        const auto may_go_on = [&](const job_share& share) {
+            const attempt_report* const attempt = attempt_on(share.daemon, job);
+            return share.first != 0 && (attempt == nullptr || attempt->state == attempt_report::outcome::running);
+        };
+        const bool may_write = job.phase == job_phase::running && !job.spec.settings.volumes.empty();
+        const bool has_lost = may_write && std::ranges::any_of(job.shares, is_lost);
+        const bool has_others = may_write && std::ranges::any_of(job.shares, may_go_on);
         follow(job, now, wall_ms);
-        if (may_be_lost && job.phase != job_phase::running) volumes.give_up(job);
+        if (job.phase != job_phase::running ? has_lost || has_others : has_lost && may_grow(job.spec)) volumes.give_up(job);
         explain_slow_start(job, wall_ms);
     }
     follow_arrays(jobs, wall_ms);

@@ -42,9 +42,10 @@ void add_lost_writers(std::vector<lost_writers>& all, const lost_writers& added)
 std::vector<covey::durable::detail::volume_fence> fences_for(const std::vector<lost_writers>& all, const std::string& folder,
                                                              bool is_shared) {
     std::vector<covey::durable::detail::volume_fence> fences;
+    // Beside this folder, shared writers with lower tokens may be alive.
     for (const lost_writers& each : all) {
         if (!(is_shared && each.is_shared) && covey::durable::detail::folders_overlap(folder, each.folder))
-            fences.push_back({each.folder, each.token});
+            fences.push_back({each.is_shared && folder.size() > each.folder.size() ? folder : each.folder, each.token});
     }
     return fences;
 }
