@@ -39,8 +39,8 @@ public:
             if (!each.who->service.empty() && each.who->service != m_next.service) m_verdict.awaited.push_back(each.who);
         }
         if (!is_joining) return make_room();
-        // Otherwise it might attach its smaller folder first.
-        const auto early = std::ranges::find_if(m_holders, [](const rival& each) { return each.is_wider && each.who->is_preparing; });
+        // Otherwise the smaller of their folders might be attached first, also if the one around both is given up meanwhile.
+        const auto early = std::ranges::find_if(m_holders, [](const rival& each) { return each.is_nested && each.who->is_preparing; });
         if (early != m_holders.end()) {
             m_verdict.awaited.clear();
             return wait_for(*early, "which " + name_of(*early->who) + " is fetching");
@@ -55,7 +55,7 @@ private:
         const claimant* who;
         claim_relation relation = claim_relation::apart;
         const volume_claim* claim = nullptr;  ///< its own that decides
-        bool is_wider = false;
+        bool is_nested = false;
     };
     using rivals = std::vector<rival>;
 
@@ -91,8 +91,8 @@ private:
             for (const volume_claim& its : other.claims) {
                 claim_relation relation = relate(own, other, its);
                 if (claims_overlap(own, its) && hands_over(other)) relation = claim_relation::excludes;
-                found.is_wider = found.is_wider || (relation == claim_relation::joins && its.folder.size() < own.folder.size());
-                if (relation > found.relation) found = {&other, relation, &its, found.is_wider};
+                found.is_nested = found.is_nested || (relation == claim_relation::joins && its.folder != own.folder);
+                if (relation > found.relation) found = {&other, relation, &its, found.is_nested};
             }
         }
         return found;
