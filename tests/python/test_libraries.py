@@ -246,6 +246,6 @@ def test_a_library_s_changed_object_in_a_module_is_sent():
         covey.init(1)
         assert covey.remote(conf.read).remote().result() == conf.read()
         conf.RATES["EUR"] = 2.0
-        assert covey.remote(conf.read).remote().result() == conf.read()
+        assert covey.remote(lambda _: conf.read()).map([0]) == [conf.read()]
     """)
     assert not done.stderr
