@@ -2,6 +2,7 @@
 """Times 200 trials of a scikit-learn model that fits in about 50 ms: covey.tune on two workers, and Optuna in one process.
 
 Run it with a Python that has covey, scikit-learn and Optuna. Both search with TPE, and each time is that of a whole script.
+The packages need compiled modules, so leave PYTHONDONTWRITEBYTECODE unset.
 The model's number of epochs is set first so that it takes 50 ms on this machine. The scripts take turns, and each figure is a median.
 """
 
