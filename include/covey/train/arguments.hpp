@@ -10,7 +10,7 @@
 
 #include <concepts>
 #include <cstdint>
-#include <ranges>
+#include <iterator>
 #include <span>
 #include <string>
 #include <string_view>
@@ -101,7 +101,7 @@ task<std::uint64_t> digest_of_contents(object<T> handle) {
 template <class T>
 concept object_handle = wire::detail::is_a<T, object>;
 template <class T>
-concept object_range = std::ranges::range<T> && object_handle<std::ranges::range_value_t<T>>;
+concept object_range = requires(const T& all) { requires object_handle<std::iter_value_t<decltype(std::ranges::begin(all))>>; };
 
 template <class T>
 void record_value(argument_record& to, const std::string& name, const T& value) {
