@@ -132,7 +132,8 @@ def sharing():
         assert sorted(fetch("tree")) == ["big", "x/e/f"]
         shell("mv t/x t/d", "--volume", "tree=t", *where)
     assert "no volume" in shell("true", "--volume", "missing=m:ro", code=1)
-    shell("mv t gone; mv m t", "--volume", "tree=t", "--volume", "model=m", "--where", "node=a")
+    both = ["--volume", "tree=t", "--volume", "model=m", "--where", "node=a"]
+    assert "volume model was removed" in shell("mv t gone; mv m t", *both, code=1)
     assert fetch("tree") == fetch("model")
 
 
