@@ -80,7 +80,9 @@ def register_tests(release):
     yield f"include({quoted(TOP / 'tests/support/register_cases.cmake')})"
     yield f'covey_register_cases(test_examples {quoted(release.bin / "test_examples")} cluster 2 3 "")'
     tests = list(release.program_tests())
-    tests += [(file, [isolated, BUILD / "python/bin/python", "-B", release.top / file], {"TIMEOUT": 600}) for file in PYTHON_PROGRAMS]
+    for file in PYTHON_PROGRAMS:  # in a new, small folder, because each trial of a study gets a copy of it
+        command = [isolated, BUILD / "python/bin/python", "-B", release.top / file]
+        tests.append((file, command, {"TIMEOUT": 600, "WORKING_DIRECTORY": str(RESULTS)}))
     for page, command in page_commands(release).items():
         logged = [isolated, "sh", "-c", 'exec "$@" > "$0" 2>&1', RESULTS / f"{page}.log", *command]
         tests.append((page, logged, {"TIMEOUT": 3600, "COST": 100, "WORKING_DIRECTORY": release.top}))
