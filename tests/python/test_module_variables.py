@@ -200,6 +200,22 @@ def test_a_cache_goes_when_the_script_changes_a_variable_that_it_uses():
     """)
 
 
+@pytest.mark.parametrize("start", ["import covey, config", "import config, covey"])
+def test_a_call_that_runs_after_a_later_one_has_its_own_values(start):
+    check(
+        """
+        import threading
+        gate = covey.remote(max_concurrency=2)(threading.Event).remote()
+        earlier = covey.remote(lambda _: config.scale(1)).remote(gate.wait.remote())
+        config.RATE = 3
+        assert call(config.scale, 1) == 3
+        gate.set.remote()
+        assert earlier.result() == 1
+        """,
+        start,
+    )
+
+
 def test_an_initializer_s_value_stays():
     check("""
         config.configure("script")

@@ -329,7 +329,8 @@ def adopt(theirs: State, may_restart: bool = False) -> None:
     """With `may_restart`, it raises Stale if a call is older than a change that this process has taken."""
     global _adopted, state
     _track_others()
-    if may_restart and any(each.is_certain and key not in theirs.values for key, each in _applied.items()):
+    certain = theirs.only_certain().values
+    if may_restart and any(each.is_certain and key not in certain for key, each in _applied.items()):
         raise Stale
     _adopted = state = theirs
     _show(None)
