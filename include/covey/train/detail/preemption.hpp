@@ -2,6 +2,7 @@
 #pragma once
 
 #include <covey/core/id.hpp>
+#include <covey/object/packed.hpp>
 #include <covey/task/event.hpp>
 #include <covey/task/task.hpp>
 
@@ -44,6 +45,6 @@ private:
 
 /// Awaits a run's team on its leader. If the ranks poll, a stop request reaches them once they have saved, or after `limit` unless that is
 /// zero.
-task<void> stop_after_saving(std::uint64_t run, task<void> team, duration limit);
+task<packed> stop_after_saving(std::uint64_t run, task<packed> team, duration limit);
 
 }  // namespace covey::train::detail

@@ -118,7 +118,7 @@ inline task<void> stop_when_saved(stoppable_run* run, stop_source* team, duratio
     team->request_stop();
 }
 
-COVEY_INLINE task<void> stop_after_saving(std::uint64_t run, task<void> team, duration limit) {
+COVEY_INLINE task<packed> stop_after_saving(std::uint64_t run, task<packed> team, duration limit) {
     const task_context& here = co_await get_context();
     service_host& host = service_host::of(here);
     const std::shared_ptr<stoppable_run> state = host.get<preemptions>()->runs.add(run);
@@ -128,6 +128,7 @@ COVEY_INLINE task<void> stop_after_saving(std::uint64_t run, task<void> team, du
     control.stop = {};
     scope helper(control);
     helper.spawn(stop_when_saved(state.get(), &team_stop, limit));
+    packed result;
     std::exception_ptr failure;
     try {
         const auto forward = [&state, &team_stop]() noexcept {
@@ -135,7 +136,7 @@ COVEY_INLINE task<void> stop_after_saving(std::uint64_t run, task<void> team, du
             if (!state->first_rank()) team_stop.request_stop();
         };
         const stop_callback<decltype(forward)> on_stop(here.stop, forward);
-        co_await covey::detail::with_context(team, for_team);
+        result = co_await covey::detail::with_context(team, for_team);
     } catch (...) {
         failure = std::current_exception();
     }
@@ -143,6 +144,7 @@ COVEY_INLINE task<void> stop_after_saving(std::uint64_t run, task<void> team, du
     helper.request_stop();
     co_await helper.join();
     if (failure != nullptr) std::rethrow_exception(failure);
+    co_return result;
 }
 
 }  // namespace covey::train::detail

@@ -11,8 +11,6 @@
 #include <algorithm>
 #include <exception>
 #include <filesystem>
-#include <map>
-#include <mutex>
 #include <random>
 
 namespace covey::train::detail {
@@ -34,19 +32,6 @@ struct job {
     unsigned cores = 1;
 };
 
-/// The results of the runs that this peer leads, by job.
-struct run_results {
-    std::mutex mutex;
-    std::map<std::uint64_t, std::weak_ptr<packed>> slots;
-};
-
-inline task<void> deliver_result(std::uint64_t id, packed value) {
-    run_results& results = *service_host::of(co_await get_context()).get<run_results>();
-    const std::lock_guard lock(results.mutex);
-    const auto found = results.slots.find(id);
-    if (const std::shared_ptr<packed> slot = found != results.slots.end() ? found->second.lock() : nullptr) *slot = std::move(value);
-}
-
 /// Detects a rank that returns while others still need it, which would otherwise end the run with a partial result.
 inline task<void> wait_for_all_ranks(session_state* state) {
     try {
@@ -60,7 +45,7 @@ inline task<void> wait_for_all_ranks(session_state* state) {
     }
 }
 
-inline task<void> run_function(session_state* state, job* what) {
+inline task<packed> run_function(session_state* state, job* what) {
     session run(*state);
     const writer_id owner{what->started, what->id, state->team->epoch()};
     constexpr std::string_view start = "the start of the run";
@@ -90,16 +75,16 @@ inline task<void> run_function(session_state* state, job* what) {
     if (failure != nullptr) std::rethrow_exception(failure);
 
     state->current->finish();
-    if (run.rank() == 0)
-        co_await remote(on(state->team->call().caller(), {.idempotent = true}), fn<deliver_result>, what->id, covey::moved(result));
     co_await wait_for_all_ranks(state);
     co_await state->logged.exchange(&state->group, &state->recorder);
     const auto flush_metrics = [state] { state->recorder.flush(); };
     if (run.rank() == 0) co_await blocking(flush_metrics);
     co_await state->group.barrier();  // the team must not end before rank 0 has reported a failed write
+    if (run.rank() != 0) result = {};
+    co_return result;
 }
 
-inline task<void> run_rank(team& mine, job what) {  // NOLINT(cppcoreguidelines-avoid-reference-coroutine-parameters)
+inline task<packed> run_rank(team& mine, job what) {  // NOLINT(cppcoreguidelines-avoid-reference-coroutine-parameters)
     const std::uint64_t token = hash_combine(what.id, mine.epoch());
     session_state state;
     state.team = &mine;
@@ -119,14 +104,16 @@ inline task<void> run_rank(team& mine, job what) {  // NOLINT(cppcoreguidelines-
 
     std::vector<peer_id> members(state.group.members().begin(), state.group.members().end());
     task<void> watchdog = run_watchdog(state.current, token, std::move(members), what.stall_timeout);
+    packed result;
     std::exception_ptr failure;
     try {
-        static_cast<void>(co_await when_any(std::move(watchdog), run_function(&state, &what)));
+        auto first = co_await when_any(std::move(watchdog), run_function(&state, &what));
+        result = std::get<1>(std::move(first));  // the watchdog ends only by throwing
     } catch (...) {
         failure = std::current_exception();
     }
     if (state.writer != nullptr) co_await state.writer->close();
-    if (failure == nullptr) co_return;
+    if (failure == nullptr) co_return result;
     try {
         std::rethrow_exception(failure);
     } catch (const error& cause) {
@@ -136,28 +123,15 @@ inline task<void> run_rank(team& mine, job what) {  // NOLINT(cppcoreguidelines-
     throw error(errc::gpu_context_lost, "a peer drains");
 }
 
-inline task<packed> collect_result(std::uint64_t id, task<void> running) {
-    run_results& results = *service_host::of(co_await get_context()).get<run_results>();
-    const auto slot = std::make_shared<packed>();
-    {
-        const std::lock_guard lock(results.mutex);
-        std::erase_if(results.slots, [](const auto& each) { return each.second.expired(); });
-        results.slots[id] = slot;
-    }
-    co_await std::move(running);
-    const std::lock_guard lock(results.mutex);
-    co_return std::move(*slot);
-}
-
-inline task<void> run_job(team_options options, job what, argument_record arguments) {
+inline task<packed> run_job(team_options options, job what, argument_record arguments) {
     what.recorded = std::move(arguments.all);
     for (auto& each : arguments.objects) {
         const std::uint64_t contents = co_await std::move(each.second);
         std::uint64_t& digest = what.recorded[each.first].digest;
         digest = hash_combine(digest + 1, contents);
     }
-    task<void> running = run_team(options, fn<run_rank>, moved(what));
-    co_await std::move(running);
+    task<packed> running = run_team(options, fn<run_rank>, moved(what));
+    co_return co_await std::move(running);
 }
 
 COVEY_INLINE task<packed> run_packed(const run_options& options, rank_function function, packed arguments, argument_record recorded) {
@@ -179,7 +153,7 @@ COVEY_INLINE task<packed> run_packed(const run_options& options, rank_function f
     what.stall_timeout = options.stall_timeout;
     if (options.team.cores > 1) what.cores = static_cast<unsigned>(std::min(options.team.cores, 1e6));
     const std::uint64_t id = what.id;
-    return collect_result(id, stop_after_saving(id, run_job(options.team, std::move(what), std::move(recorded)), options.stall_timeout));
+    return stop_after_saving(id, run_job(options.team, std::move(what), std::move(recorded)), options.stall_timeout);
 }
 
 }  // namespace covey::train::detail
