@@ -28,21 +28,24 @@ COVEY_INLINE task<void> result_order::wait(std::size_t index) {
     }
 }
 
+/// The part of a map's bytes that its peer's counters have, so that small results leave those alone.
+inline std::uint64_t published_part(std::uint64_t held) noexcept { return held & ~std::uint64_t{0xffff}; }
+
 COVEY_INLINE void result_order::hold(std::uint64_t bytes) noexcept {
-    m_held.fetch_add(bytes);
-    m_peer->results.fetch_add(bytes);
-    m_peer->early_results.fetch_add(bytes);
+    const std::uint64_t before = m_held.fetch_add(bytes);
+    const std::uint64_t change = published_part(before + bytes) - published_part(before);
+    if (change == 0) return;
+    m_peer->results.fetch_add(change);
+    m_peer->early_results.fetch_add(change);
 }
 
-COVEY_INLINE void result_order::release(std::uint64_t bytes) noexcept {
-    m_held.fetch_sub(bytes);
-    m_peer->results.fetch_sub(bytes);
-    m_peer->early_results.fetch_sub(bytes);
-}
+COVEY_INLINE void result_order::release(std::uint64_t bytes) noexcept { hold(0 - bytes); }
 
 COVEY_INLINE void result_order::advance(std::uint64_t bytes) noexcept {
+    const bool may_have_waiters = m_held.load() >= byte_window::ignored_bytes;
     if (bytes != 0) release(bytes);
     m_next.fetch_add(1);
+    if (!may_have_waiters) return;
     std::unique_lock lock(m_mutex);
     const std::shared_ptr<event> advanced = std::exchange(m_advanced, nullptr);
     lock.unlock();
