@@ -79,6 +79,7 @@
 #include <covey/call/impl/link_room.ipp>
 #include <covey/call/impl/loaded_object.ipp>
 #include <covey/call/impl/local_call.ipp>
+#include <covey/call/impl/lost_work.ipp>
 #include <covey/call/impl/map.ipp>
 #include <covey/call/impl/map_driver.ipp>
 #include <covey/call/impl/node_types.ipp>

@@ -15,7 +15,7 @@ using covey_test::process;
 process finished_job(const std::string& mode, const std::string& where, const std::string& kind, const std::string& limit = "60s",
                      int code = 0) {
     process job = covey_test::peerd({"run", "-n", "3", "--threads", "2", covey_test::program("cluster_actor_ending"), mode, where, kind},
-                                    {"COVEY_ACTOR_END_TIMEOUT=" + limit});
+                                    {"COVEY_ACTOR_END_TIMEOUT=" + limit, "COVEY_DRAIN_TIMEOUT=4s"});
     if (mode == "terminated") {
         job.expect("ready");
         job.signal(SIGTERM);
@@ -73,6 +73,42 @@ TEST_CASE("later messages get only the time limit, and dropping them fails the j
     const process job = finished_job("endless", GENERATE("main", "worker"), kind, "500ms", 1);
     CAPTURE(kind, job.out(), job.err());
     CHECK(number_after(job.err(), "messages dropped: ") > 0);
+}
+
+TEST_CASE("a message to an actor that has ended fails the job, also if its peer is killed later", "[cluster][actor]") {
+    const process job = finished_job("early_stopped", GENERATE("main", "worker"), GENERATE("plain", "named"), "60s", 1);
+    CAPTURE(job.err());
+    CHECK(number_after(job.err(), "messages dropped: ") == 1);
+}
+
+TEST_CASE("messages that are lost with a killed peer fail the job", "[cluster][actor]") {
+    const process job = finished_job("early_killed", "worker", GENERATE("plain", "named"), "60s", 1);
+    CAPTURE(job.err());
+    CHECK(number_after(job.err(), "messages dropped: ") == 5);
+}
+
+TEST_CASE("a job that survives a kill by design succeeds", "[cluster][actor]") {
+    SECTION("it has learned of the loss") {
+        CHECK(has(finished_job("early_called", "worker", GENERATE("plain", "named")).out(), "caught"));
+    }
+    SECTION("it has watched the actor") { finished_job("early_watched", "worker", "plain"); }
+    SECTION("the only one-way call has ended the peer") { finished_job("early_nothing", "worker", "plain"); }
+    SECTION("the actor has a replica") {
+        CHECK(number_after(finished_job("early_killed", "worker", "replicated").out(), "sink stopped after ") == 5);
+    }
+}
+
+TEST_CASE("a peer that runs out of time to leave fails the job, and still stops its idle actors", "[cluster][actor]") {
+    const process job = finished_job("early_drained", "worker", GENERATE("plain", "named"), "2s", 1);
+    CAPTURE(job.out(), job.err());
+    CHECK(occurrences(job.out(), "sink stopped after 0") == 1);
+    CHECK(number_after(job.err(), "failures of on_stop: ") == 1);
+}
+
+TEST_CASE("a peer that leaves with an unfinished one-way call fails the job", "[cluster][actor]") {
+    const process job = finished_job("early_function", "worker", "plain", "60s", 1);
+    CAPTURE(job.err());
+    CHECK(number_after(job.err(), "messages dropped: ") == 1);
 }
 
 TEST_CASE("an on_stop that throws fails the job", "[cluster][actor]") {

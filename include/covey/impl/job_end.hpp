@@ -36,7 +36,7 @@ inline duration actor_end_timeout_from_environment() {
 inline bool may_have_accepted_work() noexcept { return actor_shutdown.load() != nullptr || has_one_way_calls; }
 
 /// One peer's part in a step. It runs no user code and does not wait.
-inline shutdown_report apply_job_end_step(call_service& calls, const shutdown_step& step) {
+inline shutdown_report apply_job_end_step(call_service& calls, const shutdown_step& step, bool is_for_main) {
     call_records& records = calls.records();
     records.is_job_ending = true;
     if (step.is_last) calls.services().get<job_membership>()->is_over = true;
@@ -45,8 +45,9 @@ inline shutdown_report apply_job_end_step(call_service& calls, const shutdown_st
     calls.count_sent_tells(report);
     report.queued += records.unanswered_tells + records.local_tells;
     report.early += records.early_tells;
-    report.dropped = records.dropped_tells;
-    report.failed = records.failed_stops;
+    const work_loss lost = records.lost.total(!is_for_main);
+    report.dropped = lost.messages;
+    report.failed = lost.stops;
     // Last, so that it covers what an actor did just before it was seen idle.
     report.was_active = records.has_actor_traffic.exchange(false);
     return report;
@@ -66,7 +67,7 @@ inline task<job_end_answer> serve_job_end(peer_id caller, shutdown_step step) {
     answer.outlives_job = !membership.follows_main || (main && *main != caller);
     if (answer.outlives_job) co_return answer;  // a short job can end before this peer has noted its main peer
     membership.was_asked = true;
-    answer.report = apply_job_end_step(calls, step);
+    answer.report = apply_job_end_step(calls, step, true);
     co_return answer;
 }
 
@@ -169,7 +170,7 @@ private:
         std::vector<task<reply>> asked;
         asked.reserve(m_others.size());
         for (const other_peer& each : m_others) asked.push_back(ask(each.id));
-        const shutdown_report own = apply_job_end_step(*m_calls, m_step);
+        const shutdown_report own = apply_job_end_step(*m_calls, m_step, false);
         const std::vector<reply> replies = co_await when_all(std::move(asked));
         m_last = own;
         std::vector<other_peer> remaining;
@@ -208,11 +209,14 @@ private:
         add(m_last.failed, "failures of on_stop");
         if (all.empty()) return all;
         const bool ran_out_of_time = m_step.discards || m_last.stopping + m_last.unstopped + m_last.queued + m_last.running != 0;
-        return concat({"the job ended with unfinished work (", all, ")",
-                       all.starts_with("failures")
-                           ? "; see the warnings above"
-                           : "; await the calls, or the actors' stop(), senders first, before the main coroutine returns",
-                       ran_out_of_time ? concat({", or raise ", actor_end_timeout_variable}) : ""});
+        std::string remedy = "see the warnings above";
+        if (m_last.dropped != 0)
+            remedy =
+                "stop senders before their receivers, use call() where an actor may have ended, and give it `replicas` against a crash";
+        if (ran_out_of_time)
+            remedy = concat(
+                {"await the calls, or the actors' stop(), before the main coroutine returns, or raise ", actor_end_timeout_variable});
+        return concat({"the job ended with unfinished work (", all, "); ", remedy});
     }
 
     call_service* m_calls;

@@ -32,6 +32,7 @@
 #include <covey/peer.hpp>
 #include <covey/place/placement.hpp>
 #include <covey/sched/pool.hpp>
+#include <covey/task/timeout.hpp>
 #include <covey/wire/nesting.hpp>
 
 #include <sys/utsname.h>
@@ -385,6 +386,7 @@ struct peer::state final : net::link_events {
         const member& m = event.subject;
         if (event.kind == what::dead) {
             const std::string text = detail::concat({m.name(), " was declared dead"});
+            if (m.role() == member_role::main && config.role != member_role::main) calls->records().lost.note_declared_dead(id);
             calls->on_peer_lost(m.id(), text);
             links->drop(m.id(), errc::peer_lost, text);
         } else if (event.kind == what::left) {
@@ -393,6 +395,7 @@ struct peer::state final : net::link_events {
         }
         if (event.kind == what::rejoined && m.id() == id) {
             links->set_epoch(m.epoch());
+            if (m.role() != member_role::main) calls->records().lost.note_declared_dead(id);
             if (seal != nullptr) seal->set_epoch(m.epoch());
             // The others dropped theirs when they heard of our death. After a cut nothing has told us so: a call would go out on one
             // that is dead, and be lost.
@@ -506,7 +509,12 @@ struct peer::state final : net::link_events {
 
     task<void> hand_over_and_leave(unique_function<void()> done) {
         const std::weak_ptr<int> weak = alive;
-        co_await calls->hand_over();
+        try {
+            co_await timeout(calls->hand_over(), 2 * call_service::hand_over_limit);
+        } catch (const error&) {
+            // What remains is counted next.
+        }
+        co_await detail::pass_on_unfinished_work();
         if (const std::shared_ptr<int> held = weak.lock()) membership->leave(std::move(done));
     }
 
@@ -514,6 +522,7 @@ struct peer::state final : net::link_events {
         const std::weak_ptr<int> weak = alive;
         detail::timed_drain drain(*calls, limit);
         co_await drain.run(work);
+        co_await detail::pass_on_unfinished_work();
         if (const std::shared_ptr<int> held = weak.lock()) membership->leave(std::move(done));
     }
 

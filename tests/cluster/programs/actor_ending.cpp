@@ -4,6 +4,10 @@
 #include <covey/actor/spawn_actor.hpp>
 #include <covey/run.hpp>
 
+#include <unistd.h>
+
+#include <algorithm>
+#include <csignal>
 #include <cstdio>
 #include <optional>
 #include <stdexcept>
@@ -83,6 +87,39 @@ task<int> end_with_batcher(std::string mode, covey::actor_options options) {
     co_return 0;
 }
 
+task<void> end_worker(covey::peer* self, covey::peer_id worker, int signal) {
+    co_await covey::tell(covey::on(worker), [](int number) { ::kill(::getpid(), number); }, signal);
+    const auto is_there = [self, worker] { return std::ranges::count(self->members(), worker, &covey::member::id) != 0; };
+    while (is_there()) co_await covey::schedule_after(10ms);
+}
+
+/// Loses work long before the job ends.
+task<int> lose_early(covey::peer* self, std::string mode, covey::actor_options options) {
+    constexpr int hour = 3'600'000;
+    const covey::peer_id worker = self->members().back().id();
+    covey::actor<sink> idle;
+    if (mode == "early_drained") idle = co_await covey::spawn_actor<sink>(covey::on(worker));
+    const covey::actor<sink> one = co_await covey::spawn_actor<sink>(options);
+    if (mode == "early_stopped") {
+        co_await one.stop();
+        co_await one.tell<&sink::write>(0);
+        co_await covey::schedule_after(1s);
+    } else if (mode == "early_function") {
+        co_await covey::tell(covey::on(worker), covey::fn<note_later>, hour);
+    } else if (mode != "early_nothing") {
+        for (int i = 0; i < 5; ++i) co_await one.tell<&sink::write>(options.replicas != 0 ? 200 : hour);
+    }
+    co_await end_worker(self, worker, mode == "early_drained" || mode == "early_function" ? SIGTERM : SIGKILL);
+    if (mode == "early_watched") co_await one.terminated();
+    try {
+        if (mode == "early_called") co_await one.call<&sink::mute>();
+    } catch (const covey::error&) {
+        say("caught");
+    }
+    co_await covey::schedule_after(2s);  // a named actor's messages fail once its keepers know
+    co_return 0;
+}
+
 task<int> run_job(covey::peer& self, std::optional<covey::actor_pool<sink>>* kept_pool, covey::actor<sink>* kept) {
     const std::string mode = self.args()[1];
     const bool is_on_main = self.args()[2] == "main";
@@ -92,6 +129,7 @@ task<int> run_job(covey::peer& self, std::optional<covey::actor_pool<sink>>* kep
     if (self.args()[3] == "replicated") options.replicas = 1;
     if (mode == "failing" || mode == "endless" || mode == "throws" || mode == "terminated")
         co_return co_await end_with_batcher(mode, options);
+    if (mode.starts_with("early_")) co_return co_await lose_early(&self, mode, options);
     if (mode == "functions") {
         for (int i = 1; i <= 6; ++i) co_await covey::tell(covey::on(options.target), covey::fn<note_later>, 500 * i);
         co_return 0;

@@ -87,9 +87,6 @@ private:
     std::unordered_map<const actor_state*, std::shared_ptr<event>> m_watched;
 };
 
-/// For a peer that leaves: has the job's main peer count the failures of `on_stop` that have happened here.
-task<void> pass_on_failed_stops();
-
 /// An actor's home is always one of these.
 inline actors& all_at(actor_home& home) noexcept { return static_cast<actors&>(home); }
 inline const actors& all_at(const actor_home& home) noexcept { return static_cast<const actors&>(home); }

@@ -137,7 +137,8 @@ private:
         bool is_gone = false;
         bool is_over = false;
         bool is_stopped = false;
-        bool is_watched = false;  // it is in m_watched
+        bool is_watched = false;            // it is in m_watched
+        mutable bool is_asked_for = false;  // since its holder was missed
     };
 
     /// An instance whose peer went missing, and may return with it.

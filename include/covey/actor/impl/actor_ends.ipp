@@ -6,6 +6,7 @@
 #include <covey/actor/detail/named_call.hpp>
 #include <covey/actor/detail/named_handle.hpp>
 #include <covey/actor/impl/end_waits.hpp>
+#include <covey/call/detail/records.hpp>
 #include <covey/call/detail/refusal.hpp>
 #include <covey/call/remote.hpp>
 #include <covey/core/detail/concat.hpp>
@@ -80,18 +81,23 @@ inline task<actor_end> serve_terminated(std::uint64_t number) {
 COVEY_INLINE task<actor_end> terminated_there(std::shared_ptr<object_state> a) {
     if (a == nullptr) throw error(errc::bad_argument, "terminated() on an empty actor handle");
     const peer_id home = a->id().owner;
-    const call_service& calls = calls_of(co_await get_context());
+    call_service& calls = calls_of(co_await get_context());
     for (int attempt = 1;; ++attempt) {
         actor_end how;
+        bool is_answered = false;
         try {
             task<actor_end> waiting = wait_for_end<actor_end>(remote(on(home), fn<serve_terminated>, a->id().number),
                                                               {.node = {home, wait_node::kind::number, a->id().number, 0}});
-            co_return co_await std::move(waiting);
+            how = co_await std::move(waiting);
+            is_answered = true;
         } catch (const error& e) {
             if (calls.is_closed() || e.code() == errc::deadlock_suspected) throw;
             how = {e.code() == errc::shut_down ? actor_end::reason::left : actor_end::reason::unreachable, e.what()};
         }
-        if (calls.members()->find(home) == nullptr) co_return how;
+        if (is_answered || calls.members()->find(home) == nullptr) {
+            if (how.why != actor_end::reason::stopped) calls.records().lost.note_reported(home);
+            co_return how;
+        }
         co_await schedule_after(retry_pause(std::min(attempt, 5), a->id().number));
     }
 }

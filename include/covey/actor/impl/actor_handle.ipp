@@ -5,6 +5,7 @@
 #include <covey/actor/detail/actors.hpp>
 #include <covey/call/detail/effects.hpp>
 #include <covey/call/detail/exception_table.hpp>
+#include <covey/call/detail/records.hpp>
 #include <covey/task/detail/race.hpp>
 #include <covey/task/shield.hpp>
 
@@ -50,7 +51,14 @@ inline task<std::shared_ptr<attempt_result>> repeat_named_call(named_call call, 
     if (!gate.try_start()) co_await gate.wait_within(call.time_limit());
     if (caller.stop.stop_requested()) throw stopped{};
     for (;;) {
-        const call_options options = co_await call.next();
+        call_options options;
+        try {
+            options = co_await call.next();
+        } catch (const error& e) {
+            const bool is_awaited = !gate.outlives_link;
+            if (is_awaited && e.code() == errc::actor_lost) calls_of(caller).records().lost.note_reported(e.peer());
+            throw;
+        }
         try {
             actor_call sent = call.travelling(turn, &gate);
             std::unique_ptr<attempt_result> allocated;

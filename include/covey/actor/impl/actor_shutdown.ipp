@@ -7,11 +7,8 @@
 #include <covey/actor/detail/name_calls.hpp>
 #include <covey/actor/detail/named_actor.hpp>
 #include <covey/actor/detail/names.hpp>
-#include <covey/call/detail/job_membership.hpp>
 #include <covey/call/detail/records.hpp>
-#include <covey/call/remote.hpp>
 
-#include <chrono>
 #include <exception>
 #include <memory>
 #include <string>
@@ -32,20 +29,6 @@ inline task<void> stop_at_job_end(std::shared_ptr<actor_state> actor, std::strin
         }
     } catch (...) {
         note_failed_stop(&calls, type);
-    }
-}
-
-inline task<void> count_failed_stops(std::uint64_t count) { calls_of(co_await get_context()).records().failed_stops += count; }
-
-COVEY_INLINE task<void> pass_on_failed_stops() {
-    call_service& calls = calls_of(co_await get_context());
-    const peer_id main = calls.services().get<job_membership>()->main();
-    if (!main || main == calls.self() || calls.records().failed_stops == 0) co_return;
-    const std::uint64_t count = calls.records().failed_stops.exchange(0);
-    try {
-        co_await remote(on(main, {.deadline = std::chrono::seconds(3)}), control_fn<count_failed_stops>(), count);
-    } catch (const std::exception&) {
-        // The job has ended, or has gone on without this peer.
     }
 }
 

@@ -13,6 +13,7 @@
 #include <covey/object/detail/objects.hpp>
 #include <covey/task/schedule.hpp>
 #include <covey/task/timeout.hpp>
+#include <covey/task/when_all.hpp>
 #include <covey/wire/demangle.hpp>
 
 #include <algorithm>
@@ -155,12 +156,34 @@ COVEY_INLINE task<void> stop_here(std::shared_ptr<actor_state> a) {
     if (!a->has_ended()) co_await a->stop();
 }
 
+inline task<void> stop_one_by_one(const std::vector<std::shared_ptr<actor_state>>* all, event* done) {
+    for (const std::shared_ptr<actor_state>& each : *all) co_await stop_here(each);
+    done->set();
+}
+
+inline task<void> wait_for_stops(event* done) { co_await done->wait(); }
+
+/// Keeps an actor that is busy from using up the time of the others.
+inline task<void> stop_rest_together(const std::vector<std::shared_ptr<actor_state>>* all, event* done, duration delay) {
+    try {
+        co_await timeout(wait_for_stops(done), delay);
+        co_return;
+    } catch (const error& e) {
+        if (e.code() != errc::timed_out) throw;
+    }
+    std::vector<task<void>> stops;
+    for (const std::shared_ptr<actor_state>& each : *all) stops.push_back(stop_here(each));
+    co_await when_all(std::move(stops));
+}
+
 COVEY_INLINE task<void> actors::on_drain() {
     leave();
-    for (const std::shared_ptr<actor_state>& each : all()) {
-        if (!each->has_name()) co_await stop_here(each);  // of the others see names
-    }
-    co_await pass_on_failed_stops();
+    const task_context& here = co_await get_context();
+    std::vector<std::shared_ptr<actor_state>> unnamed = all();
+    std::erase_if(unnamed, [](const auto& each) { return each->has_name(); });  // see names::hand_over
+    const duration time_left = std::min(call_service::hand_over_limit, here.deadline - here.scheduler->now());
+    event done;
+    co_await when_all(stop_one_by_one(&unnamed, &done), stop_rest_together(&unnamed, &done, time_left / 5));
 }
 
 // ---- turns
@@ -392,7 +415,8 @@ COVEY_INLINE task<void> actor_state::run(std::shared_ptr<actor_state> self, lett
 COVEY_INLINE void actor_state::note_dropped() const noexcept {
     call_service* const calls = m_home->calls();
     if (calls == nullptr) return;
-    if (calls->records().is_job_ending) return calls->records().note_dropped_tells();  // one error then counts them all
+    note_lost_work(*calls, {.messages = 1});
+    if (calls->records().is_job_ending) return;  // one error then counts them all
     calls->records().told.add(calls->env(), "a caller", concat({"a method of ", demangle(m_type.name())}), {}, "the actor has ended");
 }
 
@@ -405,7 +429,7 @@ COVEY_INLINE void actor_state::told_failed() const noexcept {
 
 COVEY_INLINE void note_failed_stop(call_service* calls, const std::type_info& type) noexcept {
     if (calls == nullptr || calls->is_closed()) return;
-    ++calls->records().failed_stops;
+    note_lost_work(*calls, {.stops = 1});
     static_cast<void>(caught([&] {
         const auto text = std::string_view(current_exception_text()).substr(0, told_log::text_max);
         calls->records().told.add_line(calls->env(), concat({"on_stop of ", demangle(type.name()), " has failed: ", text}));

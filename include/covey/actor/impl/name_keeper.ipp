@@ -1,5 +1,6 @@
 #pragma once
 
+#include <covey/actor/detail/actor_maker.hpp>
 #include <covey/actor/detail/name_keeper.hpp>
 #include <covey/core/detail/process_limits.hpp>
 #include <covey/core/error.hpp>
@@ -120,7 +121,7 @@ COVEY_INLINE name_answer name_keeper::put(name_record r, time_point now) {
     if (e.record.held == held && e.record.version >= r.version) return answer;  // it has been overtaken
     e.record = std::move(r);
     e.claimed = {};
-    e.is_over = e.is_stopped = e.is_gone = false;
+    e.is_over = e.is_stopped = e.is_gone = e.is_asked_for = false;
     look_for_holder(e, now);
     watch(e);
     return answer;
@@ -209,6 +210,7 @@ COVEY_INLINE name_answer name_keeper::find(const std::string& name, time_point n
     const auto at = m_all.find(name);
     if (at == m_all.end()) return answer({}, now);
     const entry& e = at->second;
+    e.is_asked_for = e.is_gone;
     if (e.is_stopped && !is_claimed(e, now) && after(e.gone, held_for) <= now) return answer({}, now);
     return answer(e, now);
 }
@@ -225,6 +227,8 @@ COVEY_INLINE bool name_keeper::is_due(entry& e, peer_id self, time_point now) {
         if (e.is_over && m_has_majority) end_absentees(e.record.name, e.record.held, "its peer was declared dead for too long");
         return false;
     }
+    // A virtual actor that keeps failing keeps its state and its last restart, which only a caller sets off.
+    if (plan.restarts_left == 1 && !has_left && !e.is_asked_for && actor_maker::is_virtual(e.record.name)) return false;
     std::vector<peer_id> best = ids_of(keepers_of(e.record.name, m_may_keep, keepers_most + 1));
     if (has_left) std::erase(best, e.record.held.holder);  // it is still a member, but its turn would pass unused
     const auto rank = std::find(best.begin(), best.end(), self) - best.begin();

@@ -81,7 +81,6 @@ COVEY_INLINE task<peer_id> named_handle::find_holder(std::shared_ptr<named_handl
     if (known) co_return known;
     call_service& calls = calls_of(co_await get_context());
     const time_point begin = calls.env().now();
-    bool has_reported_failure = false;
     for (int attempt = 1;; ++attempt) {
         const name_answer said = co_await names::locate(self->m_route->home, self->m_route->name);
         if (said.is == name_answer::state::held) {
@@ -98,10 +97,6 @@ COVEY_INLINE task<peer_id> named_handle::find_holder(std::shared_ptr<named_handl
         const time_point now = calls.env().now();
         const bool is_nowhere = said.is == name_answer::state::unknown || said.has_ended();
         if (is_nowhere && actor_maker::is_virtual(self->m_route->name) && after(begin, patience) > now) {
-            if (said.is == name_answer::state::failed && !std::exchange(has_reported_failure, true)) {
-                self->note_instance(0, {});
-                self->home()->report_lost_state(calls, self->name(), "it has no restarts left");
-            }
             co_await names::activate(self->m_route->home, self->m_route->name);
             if (attempt > 1) co_await schedule_after(retry_pause(std::min(attempt, 4), calls.env().random()));
             continue;
@@ -233,6 +228,7 @@ COVEY_INLINE actor_call named_call::travelling(const actor_turn* turn, order_gat
         } else {
             sent.order_by(&m_to->order());
         }
+        sent.gate()->is_retried = true;
         sent.gate()->ticket().submit(nullptr);
     }
     m_to->order().remove(m_number);
@@ -301,7 +297,10 @@ inline task<void> run_told_here(std::shared_ptr<named_handle> to, task<void> cal
     } catch (const std::exception& e) {
         why = e.what();
         type = current_exception_type();
-        if (dynamic_cast<const error*>(&e) != nullptr) calls.records().note_dropped_tells();  // it is not the method's exception
+        if (const auto* const own = dynamic_cast<const error*>(&e)) {  // it is not the method's exception
+            const bool is_lost_with_peer = own->peer() && calls.has_gone(own->peer()) && !calls.records().is_job_ending;
+            note_lost_work(calls, {.messages = 1, .peer = is_lost_with_peer ? own->peer() : peer_id{}});
+        }
     } catch (const stopped&) {}
     calls.records().note_actor_traffic();
     if (is_early) --calls.records().early_tells;

@@ -338,7 +338,8 @@ COVEY_INLINE task<void> names::take_over(std::shared_ptr<names> self, orphan fou
         --self->m_claims;
         if (granted && !self->m_job->has_ended()) {
             name_record& last = *granted;
-            if (last.vacant != name_record::vacancy::left && last.plan.restarts_left != 0) --last.plan.restarts_left;
+            const std::uint32_t kept_restarts = actor_maker::is_virtual(name) ? 1 : 0;  // see name_keeper::is_due
+            if (last.vacant != name_record::vacancy::left && last.plan.restarts_left > kept_restarts) --last.plan.restarts_left;
             calls.env().log(log_level::info,
                             concat({"the actor \"", name, "\" restarts here: peer ", to_string(last.held.holder), " is gone"}));
             bool is_doubtful = false;
@@ -430,24 +431,27 @@ COVEY_INLINE task<void> names::end(std::shared_ptr<names> self, std::string name
     }
 }
 
-/// Nothing of one keeps the others here.
-inline task<void> hand_over_one(std::shared_ptr<names> all, std::shared_ptr<named_actor> actor) {
+/// Hands over the next actor until none is left, so that one which is busy or fails keeps no other here.
+inline task<void> hand_over_next(std::shared_ptr<names> self, const std::vector<std::shared_ptr<named_actor>>* all,
+                                 std::atomic<std::size_t>* next) {
     call_service& calls = calls_of(co_await get_context());
-    try {
-        all->update_keepers(calls, *actor);  // the members may have changed since the last maintenance
-        co_await actor->hand_over();
-    } catch (const std::exception& e) {
-        calls.env().log(log_level::warning, concat({"the actor \"", actor->record()->name, "\" ends with this peer: ", e.what()}));
+    for (std::size_t i = (*next)++; i < all->size(); i = (*next)++) {
+        named_actor& actor = *(*all)[i];
+        try {
+            self->update_keepers(calls, actor);  // the members may have changed since the last maintenance
+            co_await actor.hand_over();
+        } catch (const std::exception& e) {
+            calls.env().log(log_level::warning, concat({"the actor \"", actor.record()->name, "\" ends with this peer: ", e.what()}));
+        }
     }
 }
 
 inline task<void> hand_over_all(std::shared_ptr<names> self, std::vector<std::shared_ptr<named_actor>> all) {
     constexpr std::size_t at_once = 16;
-    for (std::size_t i = 0; i < all.size(); i += at_once) {
-        std::vector<task<void>> some;
-        for (std::size_t k = i; k < std::min(i + at_once, all.size()); ++k) some.push_back(hand_over_one(self, all[k]));
-        co_await when_all(std::move(some));
-    }
+    std::atomic<std::size_t> next{0};
+    std::vector<task<void>> lanes;
+    for (std::size_t i = 0; i < std::min(at_once, all.size()); ++i) lanes.push_back(hand_over_next(self, &all, &next));
+    co_await when_all(std::move(lanes));
     // One keeper has each final state by now. The others get a moment too, because this peer's copy is about to go.
     try {
         co_await timeout(wait_for_replicas_of(std::move(all)), std::chrono::seconds(2));
@@ -464,7 +468,6 @@ COVEY_INLINE task<void> names::hand_over(std::shared_ptr<names> self) {
     // The objects may have been handed off before other peers referred to those in the final states.
     const bool has_objects = std::any_of(all.begin(), all.end(), [](const auto& each) { return !each->record()->objects.empty(); });
     if (has_objects) co_await objects::of(calls)->on_drain();
-    co_await pass_on_failed_stops();
 }
 
 }  // namespace covey::detail

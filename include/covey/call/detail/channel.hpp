@@ -117,10 +117,11 @@ private:
     friend class incoming_stream;
     friend class detail::argument_items;
 
+    enum class one_way : std::uint8_t { none, function, actor_message };
     struct slot {
         std::uint32_t generation = 0;
         bool taken = false;
-        bool is_tell = false;           // and no control work
+        one_way told = one_way::none;   // none for control work too
         bool is_early_tell = false;     // sent before the job's end
         bool is_unconfirmed = false;    // the call was pushed, and may not have arrived
         outgoing_call* call = nullptr;  // null while taken: nobody waits any more, but it is not answered yet

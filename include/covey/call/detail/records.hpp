@@ -6,6 +6,7 @@
 #include <covey/call/detail/demand_board.hpp>
 #include <covey/call/detail/effect_table.hpp>
 #include <covey/call/detail/left_out_peers.hpp>
+#include <covey/call/detail/lost_work.hpp>
 #include <covey/call/detail/once_table.hpp>
 #include <covey/call/detail/resource_ledger.hpp>
 #include <covey/call/detail/running_calls.hpp>
@@ -37,17 +38,16 @@ struct call_records {
     std::atomic<std::uint64_t> detached_tells{0};                     ///< one-way calls that are being served although their link has ended
     std::atomic<std::uint64_t> unanswered_tells{0};                   ///< one-way messages that this peer has accepted for named actors
     std::atomic<std::uint64_t> local_tells{0};                        ///< one-way calls of this peer to itself that have not finished
-    std::atomic<std::uint64_t> early_tells{0};    ///< those of the last two kinds that were accepted before the job's end
-    std::atomic<std::uint64_t> dropped_tells{0};  ///< one-way messages that were dropped or lost since the job's end
-    std::atomic<std::uint64_t> failed_stops{0};   ///< calls of `on_stop` that threw
-    std::atomic<bool> is_job_ending{false};       ///< the main coroutine has ended, and this peer leaves with it
-    call_scheduler* placement = nullptr;          ///< the peer's own; it lives as long as it serves anything
+    std::atomic<std::uint64_t> early_tells{0};  ///< those of the last two kinds that were accepted before the job's end
+    std::atomic<bool> is_job_ending{false};     ///< the main coroutine has ended, and this peer leaves with it
+    call_scheduler* placement = nullptr;        ///< the peer's own; it lives as long as it serves anything
     const std::shared_ptr<resource_ledger> all_resources =
         std::make_shared<resource_ledger>();  ///< who has taken some may outlive the peer
     resource_ledger& resources = *all_resources;
     call_counters counters;
     once_table once;
     told_log told;
+    lost_work lost;
     crash_log crashes;
     left_out_peers left_out;
     running_calls running;
@@ -63,9 +63,6 @@ struct call_records {
         if (is_job_ending) return false;
         ++early_tells;
         return true;
-    }
-    void note_dropped_tells(std::uint64_t count = 1) noexcept {
-        if (is_job_ending) dropped_tells += count;
     }
     void note_actor_traffic() noexcept {
         if (!has_actor_traffic.load()) has_actor_traffic.store(true);

@@ -22,7 +22,7 @@ public:
         : outgoing_call(entry, terms, call.is_awaited ? ends::when_answered : ends::when_sent), m_call(call), m_gate(gate) {
         // One that must not run twice is sent again, from wherever its arguments are by then.
         if (call.has_large_arguments && call.is_awaited && !terms.once) m_lent.emplace();
-        if (call.gate != nullptr && call.gate->outlives_link) outlive_link();
+        if (call.gate != nullptr && (call.gate->outlives_link || !call.is_awaited)) outlive_link();
         use(std::move(channel));
     }
 

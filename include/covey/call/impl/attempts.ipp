@@ -59,6 +59,19 @@ inline bool needs_permit(const task_context& caller, const function_entry& entry
     return has_effect && is_guarded(caller);
 }
 
+/// Notes it if a failure tells the program that an actor is gone. The call of a named one is not over yet.
+inline void note_if_actor_is_lost(call_service& service, const attempt_options& options, const typed_call& call,
+                                  const std::exception_ptr& failure) noexcept {
+    if (!options.target || call.gate == nullptr || call.gate->is_retried) return;
+    try {
+        std::rethrow_exception(failure);
+    } catch (const error& e) {
+        if (e.code() == errc::actor_lost || is_out_of_reach(e)) service.records().lost.note_reported(options.target);
+    } catch (...) {
+        // The method has thrown.
+    }
+}
+
 /// The state of one call across its attempts. Everything between the caller and the function runs as control work, so a call is sent,
 /// returned and retried while user code holds every worker of this peer.
 class attempts : call_start {
@@ -430,7 +443,9 @@ inline task<void> attempts::run(const attempt_options& options, const resource_r
     if (self.m_past != nullptr) self.m_past->worker.reset();
     if (self.m_is_on_control && caller.scheduler != self.m_control.scheduler) co_await move_to{caller.scheduler};
     caller.enter();
-    if (failure != nullptr) std::rethrow_exception(failure);
+    if (failure == nullptr) co_return;
+    note_if_actor_is_lost(self.service, options, call, failure);
+    std::rethrow_exception(failure);
 }
 
 /// A single attempt on a named peer. Over an existing link it needs neither the scheduler nor control work.
@@ -444,7 +459,12 @@ inline task<void> call_once(const attempt_options& options, const function_entry
         co_return;
     }
     const core_loan loan(start.service, caller, entry);
-    co_await remote_awaiter(std::move(channel), entry, call, start.terms);
+    try {
+        co_await remote_awaiter(std::move(channel), entry, call, start.terms);
+    } catch (const error&) {
+        note_if_actor_is_lost(start.service, options, call, std::current_exception());
+        throw;
+    }
 }
 
 COVEY_INLINE task<void> make_attempts(const attempt_options& options, const resource_request* what, const function_entry& entry,

@@ -121,8 +121,9 @@ COVEY_INLINE bool call_channel::send_in_slot(outgoing_call& call, std::uint32_t 
 COVEY_INLINE void call_channel::count_tells(detail::shutdown_report& report) const noexcept {
     const std::lock_guard lock(m_mutex);
     for (const slot& each : m_slots) {
-        if (each.is_tell) ++report.queued;
-        if (each.is_tell && each.is_early_tell) ++report.early;
+        if (each.told == one_way::none) continue;
+        ++report.queued;
+        if (each.is_early_tell) ++report.early;
     }
 }
 
@@ -131,7 +132,8 @@ COVEY_INLINE bool call_channel::end_told(outgoing_call& call, std::uint32_t inde
         const std::lock_guard lock(m_mutex);
         if (call.m_phase.exchange(outgoing_call::phase::done, std::memory_order_relaxed) == outgoing_call::phase::done) return false;
         m_slots[index].call = nullptr;  // and taken until it is answered
-        m_slots[index].is_tell = !call.m_function.is_control.load(std::memory_order_relaxed);
+        if (!call.m_function.is_control.load(std::memory_order_relaxed))
+            m_slots[index].told = call.m_outlives_link ? one_way::actor_message : one_way::function;
         m_slots[index].is_early_tell = !m_records->is_job_ending.load(std::memory_order_relaxed);
     }
     call.complete();
@@ -183,7 +185,7 @@ COVEY_INLINE void call_channel::send_cancel(std::uint32_t index, std::uint32_t g
 
 COVEY_INLINE std::unique_ptr<detail::abandoned_call> call_channel::release(std::uint32_t index) noexcept {
     m_slots[index].taken = false;
-    m_slots[index].is_tell = false;
+    m_slots[index].told = one_way::none;
     end_unconfirmed(index);
     m_slots[index].call = nullptr;
     (index < m_credit ? m_free : m_free_control).push_back(index);
@@ -422,7 +424,12 @@ COVEY_INLINE void call_channel::close(errc why, const std::string& text) {
             waiting.add(call);
         }
         for (slot& s : m_slots) {
-            if (s.is_tell) m_records->note_dropped_tells();
+            // A function begins when it arrives, and may be what has ended its peer. A message may still have been in a mailbox.
+            if (s.told != one_way::none && m_records->is_job_ending) {
+                m_records->lost.add({.messages = 1});
+            } else if (s.told == one_way::actor_message) {
+                m_records->lost.add({.messages = 1, .peer = m_link.peer()});
+            }
             if (s.call == nullptr) continue;
             s.call->m_phase = outgoing_call::phase::done;
             if (!s.call->m_function.is_control.load(std::memory_order_relaxed)) ++user_calls;

@@ -283,7 +283,8 @@ COVEY_INLINE void call_channel::told_failed(std::string_view function, std::stri
     } catch (const std::exception&) {
         teller = "a peer";
     }
-    if (type.empty()) m_records->note_dropped_tells();  // the function has not run
+    const bool is_of_this_job = m_same_table && m_link.remote_role() == net::link_role::peer && m_context.peer != nullptr;
+    if (type.empty() && is_of_this_job) detail::note_lost_work(service_host::of(m_context).calls(), {.messages = 1});  // it has not run
     m_records->told.add(m_env, teller, function, type, text);
 }
 

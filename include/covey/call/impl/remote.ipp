@@ -1,6 +1,7 @@
 #pragma once
 
 #include <covey/call/build.hpp>
+#include <covey/call/impl/lost_work.ipp>
 #include <covey/call/remote.hpp>
 #include <covey/core/detail/concat.hpp>
 

@@ -1,6 +1,7 @@
 #pragma once
 
 #include <covey/call/context.hpp>
+#include <covey/call/detail/actor_shutdown.hpp>
 #include <covey/call/detail/call_parts.hpp>
 #include <covey/call/detail/served.hpp>
 #include <covey/call/detail/service_state.hpp>
@@ -299,18 +300,20 @@ COVEY_INLINE task<void> call_service::hand_over() {
     const std::uint64_t received = records().tells_received;  // later ones cannot keep this peer here
     const time_point leave_by = records().leave_by.load(std::memory_order_relaxed) - std::chrono::milliseconds(50);
     const time_point end = std::min(after(m_env.now(), hand_over_limit), leave_by);
+    // Actors may have been created since the hooks have run.
+    detail::shutdown_step step{.has_survivors = true};
+    const auto stop_late_actors = [this, &step] {
+        const auto apply_to_actors = detail::actor_shutdown.load();
+        if (apply_to_actors == nullptr) return false;
+        const detail::shutdown_report left = apply_to_actors(*this, step);
+        step.stop_class = left.newest_class;
+        return left.unstopped + left.stopping != 0;
+    };
     try {
-        while ((unanswered != 0 || finished < received) && m_env.now() < end && !is_closed())
+        while (!is_closed() && (unanswered != 0 || finished < received || stop_late_actors()) && m_env.now() < end)
             co_await schedule_after(std::chrono::milliseconds(5));
     } catch (const stopped&) {
-        co_return;
-    }
-    if (const std::uint64_t done = finished, count = records().tells_received - done; count != 0 && !is_closed())
-        m_env.log(log_level::warning, detail::concat({"leaving the mesh with ", count, " unfinished one-way calls, which are cancelled"}));
-    if (const std::uint64_t count = unanswered; count != 0 && !is_closed()) {
-        m_env.log(log_level::warning,
-                  detail::concat({"leaving the mesh with ", count, " unanswered one-way messages to named actors; those ",
-                                  "that have reached their actor's peer still run"}));
+        // The peer has closed, or its time is up.
     }
 }
 
