@@ -45,31 +45,14 @@ public:
     /// A moved `future<U>` can stand for a U. The call is then sent, and takes its place in the order, when its futures are ready.
     template <auto M, class... Args>
     auto call(Args&&... args) const {
-        return call_with<M>({}, std::forward<Args>(args)...);
+        return start<M>({}, std::forward<Args>(args)...);
     }
     /// The same with a deadline and the like: `a.call_with<&T::add>({.deadline = 2s}, 3)`.
     template <auto M, class... Args>
     typename detail::method_of<decltype(M)>::call_type call_with(call_options options, Args&&... args) const {
-        using method = check<M, Args&&...>;
         if ((options.target || !options.any_of.empty()) && options.reservation == 0) [[unlikely]]
             throw error(errc::bad_argument, "call_with: a method runs on its actor's peer; remove `target` and `any_of`");
-        if constexpr (method::signature::may_slice) method::signature::refuse_sliced(args...);
-        if constexpr (method::fits && method::signature::gives_stream) {
-            return start_stream<M>(options,
-                                   detail::with_own_elements(detail::values_at_call<typename method::values>(std::forward<Args>(args)...)));
-        } else if constexpr (method::fits) {
-            return method::calls::call(m_handle, method::template describe<T, M>(), method::template server<T, M>(), options,
-                                       std::forward<Args>(args)...);
-        } else if constexpr (method::has_futures) {
-            auto send = [self = *this, options](auto&&... each) {
-                return self.template call_with<M>(options, std::forward<decltype(each)>(each)...);
-            };
-            return detail::start_when_ready<typename method::result>(std::move(send), std::type_identity<typename method::values>(),
-                                                                     std::forward<Args>(args)...);
-        } else {
-            detail::refuse_stored_inputs<Args...>();
-            return {};
-        }
+        return start<M>(options, std::forward<Args>(args)...);
     }
 
     /// `co_await a.tell<&T::add>(1)`: the method runs later, and nobody learns what becomes of it; what it throws is logged at its peer. Waits while the
@@ -156,6 +139,28 @@ private:
         static_assert(method::signature::check());
         static_assert(require_safe_arguments<Args...>());
     };
+
+    template <auto M, class... Args>
+    typename detail::method_of<decltype(M)>::call_type start(const call_options& options, Args&&... args) const {
+        using method = check<M, Args&&...>;
+        if constexpr (method::signature::may_slice) method::signature::refuse_sliced(args...);
+        if constexpr (method::fits && method::signature::gives_stream) {
+            return start_stream<M>(options,
+                                   detail::with_own_elements(detail::values_at_call<typename method::values>(std::forward<Args>(args)...)));
+        } else if constexpr (method::fits) {
+            return method::calls::call(m_handle, method::template describe<T, M>(), method::template server<T, M>(), options,
+                                       std::forward<Args>(args)...);
+        } else if constexpr (method::has_futures) {
+            auto send = [self = *this, options](auto&&... each) {
+                return self.template call_with<M>(options, std::forward<decltype(each)>(each)...);
+            };
+            return detail::start_when_ready<typename method::result>(std::move(send), std::type_identity<typename method::values>(),
+                                                                     std::forward<Args>(args)...);
+        } else {
+            detail::refuse_stored_inputs<Args...>();
+            return {};
+        }
+    }
 
     template <auto M>
     auto start_stream(const call_options& options, typename detail::method_of<decltype(M)>::values values) const {
