@@ -162,18 +162,15 @@ auto try_on_every(const Peers& peers, F&& f, Args&&... args) {
 /// which members could not be reached. Any other error is thrown. @{
 template <class F = detail::overloaded_name, class... Args>
     requires detail::remote_callable<F>
-auto broadcast(F&& f, Args&&... args) {
-    static_cast<void>(&detail::announces_one_way_calls<F>);
-    return detail::start_fan_out<detail::told_call, std::decay_t<F>>(detail::tolerance::lost_peers, call_options{}, std::nullopt, f,
-                                                                     std::forward<Args>(args)...);
-}
-
-template <class F = detail::overloaded_name, class... Args>
-    requires detail::remote_callable<F>
 auto broadcast(call_options options, F&& f, Args&&... args) {
     static_cast<void>(&detail::announces_one_way_calls<F>);
     return detail::start_fan_out<detail::told_call, std::decay_t<F>>(detail::tolerance::lost_peers, options, std::nullopt, f,
                                                                      std::forward<Args>(args)...);
+}
+template <class F = detail::overloaded_name, class... Args>
+    requires detail::remote_callable<F>
+auto broadcast(F&& f, Args&&... args) {
+    return covey::broadcast(call_options{}, std::forward<F>(f), std::forward<Args>(args)...);
 }
 /// @}
 
