@@ -98,7 +98,7 @@ TEST_CASE("batches form by size and by wait, across peers", "[serve]") {
 
 TEST_CASE("an invalid or cancelled request affects no other in its batch", "[serve]") {
     const input bad = GENERATE(rejected, invalid, throws);
-    scene s({.max_batch_size = 4, .max_batch_wait = 5s, .idempotent = bad == throws});
+    scene s({.max_batch_size = 4, .max_batch_wait = 5s, .idempotent = bad != rejected});
     s.run(1, cancel_after(s.service.call<&worker::twice>(dropped), 100ms));  // in the queue
     s.submit(cancel_after(s.service.call<&worker::twice>(1), 500ms));        // while the batch runs
     auto& before = s.submit(s.service.call<&worker::twice>(2));
@@ -111,7 +111,7 @@ TEST_CASE("an invalid or cancelled request affects no other in its batch", "[ser
 }
 
 TEST_CASE("a wrong result count, or an exception that forbids a second run, fails only that batch", "[serve]") {
-    const input bad = GENERATE(dropped, throws);
+    const input bad = GENERATE(dropped, invalid, throws);
     scene s({.max_batch_size = 2, .max_batch_wait = 1s});
     const std::vector failing{&s.submit(s.service.call<&worker::twice>(1)), &s.submit(s.service.call<&worker::twice>(bad))};
     CHECK(s.run(1, s.service.call<&worker::twice>(2)) == 4);

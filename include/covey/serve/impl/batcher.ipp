@@ -7,7 +7,7 @@
 #include <covey/serve/detail/wait.hpp>
 #include <covey/util/text.hpp>
 
-#include <stdexcept>
+#include <exception>
 #include <utility>
 #include <vector>
 
@@ -85,17 +85,13 @@ private:
         return batch;
     }
 
-    /// If the method throws, the members that may run again do so alone, so that only the one at fault fails.
+    /// If the method throws, the idempotent members run again alone, so that only the one at fault fails.
     task<void> run_isolated(batch_view batch) {
         std::exception_ptr thrown;
-        bool has_invalid_input = false;
         bool has_returned = false;
         m_sizes.observe(static_cast<double>(batch.size()));
         try {
             co_await when_any(wait_until_cancelled(batch), m_owner->until_expiry(invoke(batch, &has_returned)));
-        } catch (const std::invalid_argument&) {
-            thrown = std::current_exception();
-            has_invalid_input = true;
         } catch (...) {
             thrown = std::current_exception();
         }
@@ -104,8 +100,7 @@ private:
         std::exception_ptr reported = batch.size() == 1 ? thrown : nullptr;
         for (std::size_t i = 0; i < batch.size(); ++i) {
             batch_item& item = *batch[i];
-            const bool may_repeat = item.header.is_idempotent || (has_invalid_input && !item.header.is_at_most_once);
-            if (may_isolate && may_repeat && is_wanted(item)) {
+            if (may_isolate && item.header.is_idempotent && is_wanted(item)) {
                 co_await run_isolated(batch.subspan(i, 1));
                 continue;
             }
