@@ -1,6 +1,7 @@
 #include <peerd/attach/async_io.hpp>
 
 #include <peerd/launch/process_group.hpp>
+#include <peerd/relay/replica_keys.hpp>
 
 #include <covey/task/event.hpp>
 
@@ -218,6 +219,7 @@ covey::task<descriptor> accept_next(const descriptor* listener) {
 covey::task<descriptor> connect_to(covey::endpoint other) {
     socket_address address(other);
     descriptor made(socket(address.storage.ss_family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0));
+    set_tcp_key(made.get(), replica_key_of(other.port));
     if (!made || (connect(made.get(), address.get(), address.size) != 0 && errno != EINPROGRESS)) co_return descriptor();
     turn_on(made, IPPROTO_TCP, TCP_NODELAY);
     pollfd state{made.get(), POLLOUT, 0};

@@ -48,6 +48,7 @@ struct command_start {
         if (is_same_namespace(entered->user, open_namespace("self", "user"))) entered->user.reset();
         what.within = std::move(entered);
         what.wrap = nullptr;
+        what.restricted.read_only.clear();  // those mounts have them
         return true;
     }
 

@@ -19,23 +19,6 @@ namespace {
 
 using covey::detail::proxy_message;
 
-/// Returns the next message and the descriptor that has come with it, if one waits.
-std::optional<std::pair<std::string, descriptor>> receive_with_file(const descriptor& socket) {
-    std::array<char, 65536> bytes;  // NOLINT(cppcoreguidelines-pro-type-member-init): recvmsg fills it
-    alignas(cmsghdr) std::array<char, CMSG_SPACE(sizeof(int))> control{};
-    iovec data{bytes.data(), bytes.size()};
-    msghdr message{};
-    message.msg_iov = &data;
-    message.msg_iovlen = 1;
-    message.msg_control = control.data();
-    message.msg_controllen = control.size();
-    const ssize_t size = recvmsg(socket.get(), &message, MSG_DONTWAIT | MSG_CMSG_CLOEXEC);
-    if (size < 0) return std::nullopt;
-    int file = -1;
-    if (message.msg_controllen >= CMSG_LEN(sizeof file)) std::memcpy(&file, control.data() + CMSG_LEN(0), sizeof file);
-    return std::pair(std::string(bytes.data(), static_cast<std::size_t>(size)), descriptor(file));
-}
-
 /// The launcher's end of a tunnel. It carries the traffic of a proxy_environment, on the observer's one thread.
 class main_proxy final : public channel_end {
 public:

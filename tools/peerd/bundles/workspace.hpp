@@ -50,6 +50,8 @@ public:
     void show_at(std::string path) { m_shown_path = std::move(path); }
     /// Returns the folder, once `add_folder` or `keep` has been called.
     const std::string& path() const { return m_folder.value().path(); }
+    /// Returns the path of `show_at`, or else `path`, or an empty text if there is no folder.
+    std::string shown_path() const { return m_shown_path.empty() && m_folder ? path() : m_shown_path; }
     /// Returns a short list of the other files that were sent and have changed, and then of the new ones, or an empty text. Blocks.
     std::string name_discarded_files(bool includes_new) const;
     /// Returns the warnings for the job's log. Call it after `add_folder` and `keep`.

@@ -2,6 +2,7 @@
 
 #include <peerd/hosting/gpu_launch.hpp>
 #include <peerd/hosting/job_scaling.hpp>
+#include <peerd/hosting/read_only_folder.hpp>
 #include <peerd/launch/supervisor.hpp>
 
 #include <algorithm>
@@ -80,6 +81,8 @@ process_plan make_plan(job_order order, const launch_options& launch, const job_
     }
     base.environment.insert(base.environment.end(), launch.variables.begin(), launch.variables.end());
     launch.folder->apply(base);
+    base.restricted = launch.restricted;
+    if (launch.read_only_except) make_folder_read_only(base, *launch.folder, *launch.read_only_except);
     use_scratch(base, launch.scratch);
     if (launch.confined) confine_program(base, *launch.confined);
     plan.order = std::move(order);

@@ -45,6 +45,10 @@ struct launch_options {
     workspace_layout layout;
     /// Has the mounts of its volumes; may be null.
     std::shared_ptr<const mount_namespace> within;
+    /// With a value, the folder is read-only apart from the volumes at these paths.
+    std::optional<std::vector<std::string>> read_only_except;
+    /// Without its folders, which follow from that.
+    restrictions restricted;
     /// The user that confined processes become, and who must own their files; 0: this process's.
     std::uint32_t other_user = 0;
     std::optional<confinement_options> confined;

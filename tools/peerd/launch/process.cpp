@@ -101,6 +101,7 @@ void become(const program& what, const launch& how, char* const* argv, char* con
     if (!prepare()) return;
     if (what.within && what.within->user && setns(what.within->user.get(), CLONE_NEWUSER) != 0) return;
     if (what.within && setns(what.within->mounts.get(), CLONE_NEWNS) != 0) return;
+    if (!restrict_process(what.restricted)) return;
     if (what.confined && !prepare_to_join(*what.confined)) return;
     setrlimit(RLIMIT_NOFILE, &files);
     if (!how.directory.empty() && chdir(how.directory.c_str()) != 0) {
@@ -139,6 +140,22 @@ std::pair<descriptor, descriptor> make_message_pair() {
     std::array<int, 2> ends{};
     if (socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, ends.data()) != 0) throw_errno("socketpair");
     return {descriptor(ends[0]), descriptor(ends[1])};
+}
+
+std::optional<std::pair<std::string, descriptor>> receive_with_file(const descriptor& socket) {
+    std::array<char, 65536> bytes;  // NOLINT(cppcoreguidelines-pro-type-member-init): recvmsg fills it
+    alignas(cmsghdr) std::array<char, CMSG_SPACE(sizeof(int))> control{};
+    iovec data{bytes.data(), bytes.size()};
+    msghdr message{};
+    message.msg_iov = &data;
+    message.msg_iovlen = 1;
+    message.msg_control = control.data();
+    message.msg_controllen = control.size();
+    const ssize_t size = recvmsg(socket.get(), &message, MSG_DONTWAIT | MSG_CMSG_CLOEXEC);
+    if (size < 0) return std::nullopt;
+    int file = -1;
+    if (message.msg_controllen >= CMSG_LEN(sizeof file)) std::memcpy(&file, control.data() + CMSG_LEN(0), sizeof file);
+    return std::pair(std::string(bytes.data(), static_cast<std::size_t>(size)), descriptor(file));
 }
 
 descriptor secret_file(const std::string& text, secret whose) {

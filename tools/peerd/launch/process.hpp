@@ -2,6 +2,7 @@
 #pragma once
 
 #include <peerd/launch/control_group.hpp>
+#include <peerd/launch/restrictions.hpp>
 
 #include <covey/core/detail/child_process.hpp>
 #include <covey/core/detail/descriptor.hpp>
@@ -32,6 +33,8 @@ pipe_ends make_pipe();
 
 /// Returns the ends of a SOCK_SEQPACKET pair, likewise.
 std::pair<descriptor, descriptor> make_message_pair();
+/// Returns the next message of such a socket and the descriptor that has come with it, if one waits.
+std::optional<std::pair<std::string, descriptor>> receive_with_file(const descriptor& socket);
 
 enum class secret : bool {
     of_one_child,  ///< the one that is given it as `program::inherited_fd`
@@ -67,6 +70,7 @@ struct program : launching::launch_request {
     bool adopts_orphans = false;           ///< it, or its wrapper, becomes the parent of the descendants that lose theirs
     std::shared_ptr<const mount_namespace> within;  ///< may be null
     std::shared_ptr<control_group> cgroup;          ///< for it alone; may be null
+    restrictions restricted;
 
     /// Returns the user that it becomes, or 0 if it stays this process's.
     std::uint32_t other_user() const noexcept { return confined ? confined->user : 0; }
