@@ -382,7 +382,7 @@ def scale_up_for_last_attempt():
 def tls():
     """Callers outside verify the certificate. Those of the cluster know its key, whatever names it has, and need no host name or prefix."""
     gateways.start_daemon()
-    options = [*gateways.GUARDED, *gateways.certify("web", "localhost"), "--host", "demo.test", "--prefix", "/demo"]
+    options = [*gateways.GUARDED, "--pass-token", *gateways.certify("web", "localhost"), "--host", "demo.test", "--prefix", "/demo"]
     port = gateways.deploy("demo", *options, PROGRAM, "serve", "{port}", "").rpartition(":")[2].removesuffix("/demo")
     os.environ.update(COVEY_HTTP_TOKEN=gateways.TOKEN, ADDRESSES=f"https://localhost:{port}")
     assert client("many", "echo", "3", "1000000", CA_FILE="web.crt") == "equal"

@@ -129,8 +129,8 @@ def chat():
     peerd("secret", "set", "COVEY_HTTP_TOKEN", stdin=TOKEN)
     peerd("volume", "put", "chat", str(weights), "model.gguf")
     url = deploy("chat", "--min", "2", *ENGINE, "--volume", "chat=weights:ro", "--route-by", "prompt", "--secret", "COVEY_HTTP_TOKEN",
-                 "llama-server", "--model", "weights/model.gguf", "--port", "{port}", "--alias", "chat", "--threads", "1", "--parallel", "1",
-                 "--ctx-size", "2048", "--metrics")
+                 "--pass-token", "llama-server", "--model", "weights/model.gguf", "--port", "{port}", "--alias", "chat", "--threads", "1",
+                 "--parallel", "1", "--ctx-size", "2048", "--metrics")
     replicas = engines()
     check_metrics(check_answers(url, next(iter(replicas.values()))))
     check_leaving(url, replicas)

@@ -14,7 +14,7 @@ APP = str(Path(__file__).resolve().parent / "apps" / "replica_app.py")
 
 
 def deploy_arguments(text, options):
-    return ["deploy", "--name", "web", *options.split(), "--", "/bin/sh", "-c", 'exec "$@"', "sh", sys.executable, APP, text, os.getcwd()]
+    return ["deploy", "--name", "web", "--unset", "all", *options.split(), "--", "/bin/sh", "-c", 'exec "$@"', "sh", sys.executable, APP, text, os.getcwd()]
 
 
 def deploy(text, options, **how):

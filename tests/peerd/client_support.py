@@ -48,7 +48,7 @@ def writer(name, first="echo own > v/file", last=":", **options):
 
 def check_all_or_none(**options):
     def server(name, text):
-        return shell(f"echo {text} > text; {SERVER}", name=name, **options)
+        return shell(f"echo {text} > text; {SERVER}", name=name, disposable_files=True, **options)
 
     [old] = client().deploy([server("old", "first")])
     group = [server("old", "second"), server("new", "second")]

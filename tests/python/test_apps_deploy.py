@@ -350,11 +350,11 @@ def test_a_schedule_calls_the_deployed_function():
     assert schedules() == []
 
 
-def test_a_dropped_setting_is_named_without_advice_for_programs():
-    text = "import covey\napp = covey.App('drop')\n@app.function({})\ndef work(): pass\n"
-    run(PEERD, "deploy", write("drop.py", text.format("env={'COLOR': 'red'}")))
-    warning = run(PEERD, "deploy", write("drop.py", text.format(""))).stderr
-    assert "drops --env COLOR" in warning and "--keep-options" not in warning
+def test_the_file_declares_all_settings():
+    text = "import covey, os\napp = covey.App('drop')\n@app.function({})\ndef work(): return os.environ.get('COLOR')\n"
+    for options, color in (("env={'COLOR': 'red'}", "red"), ("", None)):
+        run(PEERD, "deploy", write("drop.py", text.format(options)))
+        assert covey.lookup("drop", "work").call() == color
 
 
 def test_a_replica_needs_no_installed_covey():

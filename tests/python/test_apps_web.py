@@ -140,4 +140,28 @@ def test_a_function_starts_a_server_of_its_own():
     with socket.create_server(("127.0.0.1", 0)) as free:
         write("port", str(free.getsockname()[1]))
     write("page", "".join(map(str, range(100_000))))
-    assert "other machines" not in script(text, no_proxy="127.0.0.1").stderr
+    script(text, no_proxy="127.0.0.1")
+
+
+def test_a_server_writes_to_its_folder_only_if_its_files_are_disposable():
+    text = """
+        import http.server, os
+        import covey, pytest
+        kept, disposable = covey.App("kept"), covey.App("disposable")
+
+        def serve():
+            open("state", "w").close()
+            http.server.HTTPServer(("127.0.0.1", int(os.environ["PORT"])), http.server.SimpleHTTPRequestHandler).serve_forever()
+
+        @kept.function(listen=0, server=True)
+        def refused():
+            serve()
+
+        @disposable.function(listen=0, server=True, disposable_files=True)
+        def allowed():
+            serve()
+
+        with disposable.run(), pytest.raises(covey.DeploymentError, match="folder is read-only"), kept.run():
+            pass
+    """
+    script(text)

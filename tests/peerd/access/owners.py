@@ -13,7 +13,7 @@ from bundles.environments import make_python_root
 from harness import PEERD, Process, peerd, run_case, skip, until
 from shared_cluster import DURABLE_JOB, Cluster, Person, write
 
-SERVER = ["sh", "-c", "echo $USER > who; exec python3 -m http.server --bind 127.0.0.1 $PORT"]
+SERVER = ["--disposable-files", "sh", "-c", "echo $USER > who; echo $PORT > port; exec python3 -m http.server --bind 127.0.0.1 $PORT"]
 NAMELESS_USER = 54321
 
 
@@ -44,6 +44,8 @@ def names():
         assert each("logs", "train") == "train\n"
         assert get(urls[each.name] + "/who", f"of-{each.name}") == each.name + "\n"
         assert get(urls[each.name] + "/who", f"of-{other.name}") == 401
+        direct = f"import socket; socket.create_connection(('127.0.0.1', {int(get(urls[each.name] + '/port', f'of-{each.name}'))}), 2)"
+        assert "timed out" in other("submit", "python3", "-c", direct, code=1), "another user's job gets past the gateway"
         assert each("submit", "sh", "-c", 'cat "$COVEY_APPS_FILE"') == f"web {urls[each.name].removeprefix('http://')}\n"
         assert [row["volume"] for row in each.json("volume list")] == ["data", "output-train"]
     bob = people[1]

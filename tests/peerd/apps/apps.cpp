@@ -193,10 +193,10 @@ TEST_CASE("each process of an app gets the current secrets, and its children die
     const std::string token = "COVEY_HTTP_TOKEN";
     mesh.ok("secret set", {token}, "dummy-0123456789-first");
     const std::string pid_file = mesh.files.file("pid");
-    const std::string wrapper = R"(echo "has $COVEY_HTTP_TOKEN"; sleep 280 & echo $! > "$1"; "$0" --port $PORT; :)";
+    const std::string wrapper = R"(echo "has ${COVEY_HTTP_TOKEN##*-}"; sleep 280 & echo $! > "$1"; "$0" --port $PORT; :)";
     const words script = {"--", "/bin/sh", "-c", wrapper, covey_test::program("serve_echo"), pid_file};
     const words options = {"--name", "echo", "--idle", "0"};
-    mesh.ok("deploy", options + words{"--secret", token} + script);
+    mesh.ok("deploy", options + words{"--secret", token, "--pass-token"} + script);
     const auto logs_after_restart = [&](const std::string& text) {
         pid_t pid = 0;
         REQUIRE(comes_true([&] {
@@ -208,13 +208,12 @@ TEST_CASE("each process of an app gets the current secrets, and its children die
         return comes_true([&] { return has(mesh.ok("app logs", {"echo"}), text); });
     };
     mesh.ok("secret set", {token}, "dummy-0123456789-second");
-    CHECK(logs_after_restart("has dummy-0123456789-second"));
+    CHECK(logs_after_restart("has second"));
     CHECK_THAT(mesh.run("secret remove", {token}).err, Contains("warning: app echo names " + token));
     CHECK(logs_after_restart("there is no secret " + token));
 
-    const finished open = mesh.run("deploy", options + script);
-    REQUIRE(open.code == 0);
-    CHECK_THAT(open.err, Contains("the previous build had --secret " + token));
+    CHECK_THAT(mesh.run("deploy", options + script).err, Contains("there is no secret " + token));
+    mesh.ok("deploy", options + words{"--unset", "secret=" + token} + script);
     const pid_t grandchild = std::stoi(read_file(pid_file));
     REQUIRE(covey_test::is_running(grandchild));
     mesh.daemons[0].running->signal(SIGKILL);

@@ -1,6 +1,7 @@
 """The app of deployments.py: deployment_app.py KIND [HOST]
 
 It answers with JSON about itself. A request without a cookie gets one. The kinds `crashing`, `silent`, `closing` and `failing` do not work.
+It also listens at $SECOND_PORT, if that is set.
 It refuses the requests that do not have the headers in $NEEDED_HEADERS, a JSON object in which null stands for a missing one.
 """
 
@@ -10,6 +11,7 @@ import json
 import os
 import socket
 import sys
+import threading
 import time
 import uuid
 from pathlib import Path
@@ -29,17 +31,21 @@ class Handler(http.server.BaseHTTPRequestHandler):
             self.send_header("Set-Cookie", f"session={uuid.uuid4().hex}")
         self.end_headers()
         self.wfile.write(json.dumps({"kind": KIND, "pid": os.getpid(), "path": self.path, "variables": dict(os.environ),
-                                     "authorization": self.headers["Authorization"], "files": [each.name for each in Path("data").glob("*")]}).encode())
+                                     "headers": dict(self.headers), "authorization": self.headers["Authorization"],
+                                     "files": [each.name for each in Path("data").glob("*")]}).encode())
 
 
 class Server(http.server.ThreadingHTTPServer):
     address_family = socket.AF_INET6 if ":" in HOST else socket.AF_INET
 
     def server_bind(self):
+        self.socket.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
         self.socket.bind(self.server_address)  # without looking up a name
 
 
 server = Server((HOST, int(os.environ["PORT"])), Handler)
+if second := os.environ.get("SECOND_PORT"):
+    threading.Thread(target=Server((HOST, int(second)), Handler).serve_forever, daemon=True).start()
 if KIND == "crashing":
     with contextlib.closing(server.socket.accept()[0]):
         time.sleep(2)

@@ -3,6 +3,7 @@
 import json
 import os
 import shutil
+import signal
 import socket
 import subprocess
 import sys
@@ -16,6 +17,7 @@ from harness import PEERD, Process, peerd, run_case, skip, until, until_answered
 from replicas import start
 
 APP = str(Path(__file__).resolve().with_name("deployment_app.py"))
+SCRIPT = os.path.abspath(sys.argv[0])
 
 
 def attempt(*arguments):
@@ -46,9 +48,9 @@ def builds():
         assert "cannot load the application" in deploy(*options, kind="crashing", code=1)
     for options in ([], ["--min", "2"]):
         assert "within --ready-limit" in deploy(*options, "--ready-limit", "4", kind="silent", code=1)
+        assert "GET / got status 500" in deploy(*options, "--ready-limit", "20", kind="failing", code=1)
+    assert "closed without a response" in deploy("--ready-limit", "20", kind="closing", code=1)
     assert until(lambda: get(url), lambda answer: answer != 401)["kind"] == "good"
-    assert "GET / got status 500" in deploy(kind="failing") and "status 500" in status_of("web")["warnings"][0]
-    assert "closed without a response" in deploy(kind="closing")
     assert "warning" not in deploy("--health", "none", kind="silent")
 
 
@@ -61,12 +63,12 @@ def options():
     given = ["--prefix /site", "--keep-prefix", "--volume site=data:ro", "--env A=private", "--secret OTHER", "--secret COVEY_HTTP_TOKEN",
              "--public /site/open", "--max-requests 3", "--route-by path", "--idle 77", "--ready-limit 200", "--drain-timeout 5", "--stop-grace 2",
              "--health /up", "--health-timeout 99", "--request-timeout 150", "--cors-origin https://a.test", "--access-log",
-             "--own-login", "--trusted-proxy 10.0.0.0/8"]
+             "--disposable-files", "--trusted-proxy 10.0.0.0/8"]
     deploy(*" ".join(given).split())
     peerd("app", "scale", "web", "--min", "2")
     Path("files/second").touch()
     peerd("volume", "put", "site", "files")
-    assert "drops" not in deploy("--keep-options", "--env", "B=1", kind="next")
+    assert "keeps version 1 of the volume site" in deploy("--env", "B=1", kind="next")
     running("web", 2)
     url = status_of("web")["url"]
     answer = get(url + "/open")
@@ -74,16 +76,18 @@ def options():
     assert [answer["variables"][each] for each in ("A", "B", "OTHER")] == ["private", "1", "text"]
     until(lambda: peerd("app", "logs", "web"), lambda log: '[access] {"time_ms"' in log and '"path":"/site/","status":401' in log)
 
-    said = deploy("--env", "B=2")
-    [dropped] = [line.partition(" drops ")[2].partition(";")[0].split(", ") for line in said.splitlines() if " drops " in line]
-    assert set(dropped) == {each.removesuffix("=private") for each in given} | {"--min 2", "--max 2", "--concurrency 3"}
-    assert "drops" not in deploy("--env", "B=3")
+    for wrong, cause in (("tsl-cert", "no such setting"), ("secret=COVEY_HTTP_TOKEN", "--unset public")):
+        assert cause in deploy("--unset", wrong, code=2)
+    assert "has no env=C" in deploy("--unset", "env=A", "--unset", "env=C", "--unset", "volume=site", "--unset", "secret=OTHER")
+    answer = until(lambda: get(url + "/open"), lambda answer: answer["kind"] == "good")
+    assert (answer["files"], {"A", "B", "OTHER"} & set(answer["variables"]), get(url + "/")) == ([], {"B"}, 401)
+    deploy("--unset", "all", kind="plain")
+    assert "B" not in until(lambda: get(status_of("web")["url"]), lambda answer: answer["kind"] == "plain")["variables"]
+    running("web", 1)
     Path("files/first").write_text("text")
     for sent in ("--working-dir", "--files"):
         assert "previous build" not in deploy(sent, "files")
-        assert "previous build had --files or --working-dir" in deploy("--keep-options")
-    assert "keeps nothing" in deploy("--keep-options", name="typo")
-    peerd("app", "remove", "typo")
+        assert "previous build had --files or --working-dir" in deploy()
     for wrong in ("--keep-prefix", "--cors-origin a.test", "--cors-origin https://a.test/page", "--request-timeout 0",
                   "--trusted-proxy a.test", "--trusted-proxy 10.0.0.0/33", "--trusted-proxy 10.0.0.0/",
                   "--token-secret OTHER --secret COVEY_HTTP_TOKEN"):
@@ -118,16 +122,16 @@ def gpus():
     assert get(status_of("web")["url"])["variables"]["CUDA_VISIBLE_DEVICES"] == "4,7"
     peerd("app", "scale", "web", "--min", "3")
     assert seen() == {"4,7"}
-    deploy("--keep-options")
+    deploy()
     assert seen() == {"4,7"}
-    assert "its gateway's GPUs" in deploy("--min", "3")
+    assert "the gateway's GPUs" in deploy("--where", "name=b")
 
 
 def tokens():
     start_daemon()
     own = "the-token-of-one-app"
     peerd("secret", "set", "OWN", stdin=f"{own}\n{own}-before")
-    assert "warning" not in deploy(*GUARDED, name="common") + deploy("--token-secret", "OWN")
+    assert "warning" not in deploy(*GUARDED, name="common") + deploy("--token-secret", "OWN", "--pass-token")
     urls = [status_of(name)["url"] for name in ("common", "web")]
     assert [get(urls[0], Authorization=f"Bearer {own}"), get(urls[1], Authorization=f"Bearer {TOKEN}")] == [401, 401]
     assert get(urls[1], Authorization=f"Bearer {own}-before")["variables"]["COVEY_HTTP_TOKEN"] == own
@@ -137,7 +141,7 @@ def tokens():
     assert not status_of("web")["gateways"][0]["serves"]
     peerd("secret", "set", "OWN", stdin="short")
     assert get(urls[1], Authorization="Bearer short")["kind"] == "good"
-    assert "the token is short" in deploy("--keep-options")
+    assert "16 characters" in deploy("--token-secret", "OWN", "--listen", "0.0.0.0:0", name="exposed", code=1)
 
 
 def needing(headers):
@@ -149,29 +153,32 @@ def health():
     relayed = {"Host": "shop.test", "X-Forwarded-Proto": "https", "X-Forwarded-Prefix": "/shop", "X-Forwarded-For": "127.0.0.1"}
     assert "warning" not in deploy("--health", "/up", "--host", "*.a.test", "--host", "shop.test", "--prefix", "/shop", *certify("shop"), *needing(relayed))
     assert "warning" not in deploy("--health", "/up", "--host", "*.a.test", *needing({"Host": "www.a.test"}), name="wildcard")
-    said = deploy("--health", "/up", "--host", "shop.test", *needing({"X-Forwarded-For": None}), name="direct")
-    assert "got status 400 for the host shop.test, and passed only without" in said
+    direct = ["--ready-limit", "8", *needing({"X-Forwarded-For": None})]
+    assert "got status 400" in deploy("--health", "/up", "--host", "shop.test", *direct, name="direct", code=1)
 
 
-def own_login():
+def hidden_token():
     start_daemon()
-    deploy(*GUARDED, *needing({"Authorization": None}))
-    link = f"{status_of('web')['url']}/?token={TOKEN}"
-    assert get(link, Accept="text/html") == 401
-    until(lambda: status_of("web")["failure"], lambda failure: "--own-login" in failure)
-    assert "warning" not in deploy("--keep-options", "--own-login", "--health", "/up")
-    assert get(link, Accept="text/html")["path"] == "/"
-    deploy("--trusted-proxy", "127.0.0.0/8", *needing({"X-Real-IP": "192.0.2.1"}))
-    assert get(status_of("web")["url"], **{"X-Forwarded-For": "192.0.2.1"})["kind"] == "good"
+    peerd("secret", "set", "OWN", stdin=TOKEN)
+    for options in (GUARDED, ["--token-secret", "OWN"]):
+        assert "warning" not in deploy(*options, "--health", "/up", *needing({"Authorization": None}))
+        url = status_of("web")["url"]
+        for answer in (get(f"{url}/?token={TOKEN}", Accept="text/html"), get(url, Authorization=f"Bearer {TOKEN}"),
+                       get(url, Cookie=f"token={TOKEN}", Referer=f"{url}/?token={TOKEN}")):
+            assert answer["path"] == "/" and TOKEN not in json.dumps(answer), answer
+    claim = {"X-Forwarded-For": "192.0.2.1", "X-Key": TOKEN}
+    assert get(url, **claim)["headers"]["X-Forwarded-For"] == "127.0.0.1"
+    deploy("--trusted-proxy", "127.0.0.0/8")
+    assert get(url, **claim)["headers"]["X-Forwarded-For"] == "192.0.2.1"
 
 
-def guard():
-    """It runs in a network namespace, where a second one stands for another machine."""
+def add_other_host():
+    """Runs the case again in a network namespace at 10.9.0.1. There it returns the start of a command that runs in another, at 10.9.0.2."""
     if sys.argv[2:] != ["inside"]:
         namespace = ["unshare", "--map-root-user", "--net"]
         if not all(map(shutil.which, ("unshare", "nsenter", "ip", "setpriv"))) or subprocess.call([*namespace, "ip", "link", "add", "type", "veth"]):
             skip("it needs unshare, nsenter, setpriv, ip, and user and network namespaces")
-        sys.exit(subprocess.call([*namespace, sys.executable, "-B", __file__, "guard", "inside"]))
+        sys.exit(subprocess.call([*namespace, sys.executable, "-B", SCRIPT, sys.argv[1], "inside"]))
     other = Process("unshare", "--net", "sh", "-c", "echo ready; exec sleep 3600")
     other.expect("(ready)")
     outside = ["nsenter", "--net", "--target", str(other.child.pid)]
@@ -179,6 +186,11 @@ def guard():
                  "link set near up"):
         subprocess.check_call(["ip", *line.split()])
     subprocess.check_call([*outside, "sh", "-c", "ip address add 10.9.0.2/24 dev far && ip link set far up"])
+    return outside
+
+
+def guard():
+    outside = add_other_host()
 
     def is_reachable(timeout):
         port = get(status_of("web")["url"], Authorization=f"Bearer {TOKEN}")["variables"]["PORT"]
@@ -200,9 +212,9 @@ def guard():
             assert not is_reachable(1)
         if wrapper:  # it cannot take the descriptors of a process that is not dumpable
             hidden = f"import ctypes, runpy; ctypes.CDLL(None).prctl(4, 0, 0, 0, 0); runpy.run_path({APP!r})"
-            for given, bypassed in ((GUARDED, "token"), ([], "gateway")):
-                said = attempt("deploy", "--name", "web", *given, "--", "/bin/sh", "-c", 'exec "$@"', "sh", sys.executable, "-c", hidden, "good", "0.0.0.0")
-                assert f"other machines can reach it without the {bypassed}" in said.stderr and is_reachable(100), said
+            program = ["--", "/bin/sh", "-c", 'exec "$@"', "sh", sys.executable, "-c", hidden, "good"]
+            assert "cannot keep other machines away" in peerd("deploy", "--name", "web", *program, "0.0.0.0", code=1)
+            peerd("deploy", "--name", "web", *program, "127.0.0.1")
         peerd("app", "remove", "web")
         assert daemon.stop() == 0
 
@@ -226,10 +238,10 @@ def sessions():
     peerd("app", "scale", "web", "--min", "2", "--max", "2")
     until(lambda: status_of("web")["replicas"], lambda replicas: any(each["state"] == "stopping" for each in replicas))
     check()
-    deploy("--keep-options", "--drain-timeout", "1", kind="next")
+    deploy("--drain-timeout", "1", kind="next")
     check()
     newest = until(lambda: get(urls[0]), lambda answer: answer["kind"] == "next")
-    deploy("--keep-options", kind="last")
+    deploy(kind="last")
     until(lambda: get(urls[1], Cookie=newest["cookie"]), lambda answer: answer["kind"] == "last")
     peerd("app", "remove", "web")
     until(lambda: not any(Path(f"/proc/{pid}").exists() for pid in holders.values()))
@@ -241,13 +253,52 @@ def reserved():
     deploy("--min", "1", "--resource", "slot=1", "--route-by", "cookie:session", "--drain-timeout", "1h")
     url = status_of("web")["url"]
     first = get(url)
-    deploy("--keep-options", kind="next")
+    deploy(kind="next")
     second = until(lambda: get(url), lambda answer: answer["kind"] == "next")
     time.sleep(3)  # in which a replica without sessions would end
     assert get(url, Cookie=first["cookie"])["pid"] == first["pid"]
-    deploy("--keep-options", "--ready-limit", "200", kind="last")
+    deploy("--ready-limit", "200", kind="last")
     assert get(url, Cookie=first["cookie"])["pid"] != first["pid"] and second["pid"] != first["pid"]
 
 
+def stale():
+    """A deployment that has read the app's settings before another has changed them is refused."""
+    start_daemon()
+    deploy()
+    Path("large").write_bytes(os.urandom(64 << 20))
+    late = Process(PEERD, "deploy", "--name", "web", "--files", "large", "--", "/bin/sh", "-c", 'exec "$@"', "sh", sys.executable, APP, "late")
+    until(lambda: late.child.poll() is not None or has_open(late.child.pid, "large"), pause=0.001)  # it has read the settings by then
+    late.child.send_signal(signal.SIGSTOP)
+    deploy(*GUARDED, kind="guarded")
+    late.child.send_signal(signal.SIGCONT)
+    assert late.child.wait(240) == 1 and "another command has changed the app" in late.output()
+    assert get(status_of("web")["url"]) == 401
+
+
+def has_open(pid, name):
+    try:
+        return any(each.readlink().name == name for each in Path(f"/proc/{pid}/fd").iterdir())
+    except OSError:
+        return False
+
+
+def tcp():
+    """The program speaks first, and no HTTP."""
+    start_daemon()
+    greeter = ("import os, socket\nserver = socket.create_server(('127.0.0.1', int(os.environ['PORT'])))\n"
+               "while True:\n    with server.accept()[0] as client:\n        client.send(b'220 ready\\r\\n')\n")
+    program = ["--ready-limit", "20", "--", "/bin/sh", "-c", 'exec "$@"', "sh", sys.executable, "-c", greeter]
+    for options, cause in (([], "deploy it with --tcp"), (["--health", "none"], "deploy it with --tcp"),
+                           (["--tcp", *GUARDED], "cannot check a token"), (["--tcp", "--prefix", "/a"], "need HTTP")):
+        assert cause in peerd("deploy", "--name", "mail", *options, *program, code=1)
+    for options in (["--tcp"], ["--min", "2"]):
+        peerd("deploy", "--name", "mail", *options, *program)
+        url = status_of("mail")["url"]
+        with socket.create_connection(("127.0.0.1", int(url.rpartition(":")[2])), 200) as client:
+            assert client.recv(100) == b"220 ready\r\n"
+    assert "gets these requests" in deploy("--listen", url.rpartition(":")[2], "--host", "a.test", code=1)
+
+
 if __name__ == "__main__":
-    run_case({case.__name__: case for case in (builds, options, gateways, gpus, tokens, health, own_login, guard, sessions, reserved)}[sys.argv[1]])
+    CASES = (builds, options, gateways, gpus, tokens, health, hidden_token, guard, sessions, reserved, stale, tcp)
+    run_case({case.__name__: case for case in CASES}[sys.argv[1]])

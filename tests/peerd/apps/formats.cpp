@@ -18,8 +18,18 @@ std::string replaced(std::string text, const std::string& from, const std::strin
     return text.replace(text.find(from), from.size(), to);
 }
 
-/// Returns a stored app of version 2 or 3 as it is written now: those have the present layout.
-std::string as_version_4(std::string stored) { return stored.replace(stored.find("covey-app "), 11, "covey-app 4"); }
+/// Returns a stored app of version 2 to 4 as it is written now. Those have the present layout, and get further settings.
+std::string as_version_5(const std::string& stored) {
+    const std::size_t line = stored.find("covey-app ");
+    nlohmann::json app = nlohmann::json::parse(stored.substr(stored.find('\n', line)));
+    for (nlohmann::json& each : app.at("versions")) {
+        nlohmann::json& extras = each.at("options").at("extras");
+        if (has(each.dump(), "COVEY_HTTP_TOKEN") || extras.contains("gateway/token-secret")) extras["gateway/pass-token"] = "1";
+        if (!has(extras.dump(), "gateway/")) extras["gateway/mixed"] = "1";
+        extras.update({{"app/disposable-files", "1"}, {"app/migrated", "1"}});
+    }
+    return stored.substr(0, line) + "covey-app 5\n" + app.dump();
+}
 
 }  // namespace
 
@@ -80,6 +90,7 @@ TEST_CASE("a version 3 bundle with exclusions opens") {
     const std::string stored = sample("bundle-v3-excluded");
     CHECK(peerd::bundle_manifest::decode(stored).encode() == sample("bundle-v3"));
     CHECK(peerd::with_exclusions(sample("bundle-v3"), {"*.key"}) == stored);
+    CHECK(peerd::exclusions_in_manifest(stored.substr(peerd::bundle_manifest::magic.size())) == words{"*.key"});
 }
 
 TEST_CASE("version 1 schedules and apps open") {
@@ -98,21 +109,21 @@ TEST_CASE("version 1 schedules and apps open") {
     nlohmann::json whole = json_of(rewritten), first = whole.at("gateways").at(0);
     for (const nlohmann::json& each : whole.at("versions")) first["builds"].push_back(each.at("build"));
     CHECK(first == json_of(sample("app-v1")));
-    CHECK_THROWS_WITH(peerd::decode_app_definition(replaced(sample("app-v1"), " 1\n", " 5\n")), Contains("upgrade"));
+    CHECK_THROWS_WITH(peerd::decode_app_definition(replaced(sample("app-v1"), " 1\n", " 6\n")), Contains("upgrade"));
 }
 
 TEST_CASE("a version 2 app and a version 1 rollout open") {
     const peerd::app_definition app = peerd::decode_app_definition(sample("app-v2"));
     CHECK(app.gateways.at(1).listen == "[::]:8001");
     CHECK(app.versions.at(0).options.max == 6);
-    CHECK(peerd::encode_app_definition(app) == as_version_4(sample("app-v2")));
+    CHECK(peerd::encode_app_definition(app) == as_version_5(sample("app-v2")));
     CHECK(app.gateways.at(0).machine == "a");
     CHECK_THROWS_WITH(peerd::decode_app_definition(replaced(sample("app-v2"), R"("max":6)", R"("max":1)")), Contains("damaged"));
 
     const peerd::app_rollout rollout = peerd::decode_rollout(sample("rollout-v1"));
     CHECK(rollout.failure == "bad\nbuild");
     CHECK(rollout.app.version_id == app.version_id);
-    CHECK(peerd::encode_rollout(rollout) == as_version_4(sample("rollout-v1")));
+    CHECK(peerd::encode_rollout(rollout) == as_version_5(sample("rollout-v1")));
     CHECK_THROWS_WITH(peerd::decode_rollout(replaced(sample("rollout-v1"), " 1\n", " 2\n")), Contains("upgrade"));
 }
 
@@ -125,7 +136,7 @@ TEST_CASE("a version 3 app and version 1 gateway keys open") {
     CHECK(rules.public_paths == words{"/health"});
     CHECK(peerd::gateway_secrets(app.versions[0]) == words{"TLS_KEY"});
     CHECK(app.version_id == 12345);
-    CHECK(peerd::encode_app_definition(app) == as_version_4(sample("app-v3")));
+    CHECK(peerd::encode_app_definition(app) == as_version_5(sample("app-v3")));
 
     const peerd::gateway_keys keys = peerd::decode_gateway_keys(sample("gateway-keys-v1"));
     CHECK(keys.at("0.0.0.0:443").size() == 2);
@@ -141,8 +152,22 @@ TEST_CASE("a version 4 app opens") {
     CHECK(settings.gateway.request_timeout_s == 30U);
     CHECK((settings.gateway.keeps_prefix && settings.gateway.has_access_log && settings.replica.shares_gateway_gpus));
     CHECK(app.version_id == 12345);
-    CHECK(peerd::encode_app_definition(app) == sample("app-v4"));
+    CHECK(peerd::encode_app_definition(app) == as_version_5(sample("app-v4")));
     CHECK_THROWS_WITH(peerd::decode_app_definition(replaced(sample("app-v4"), "ann~CHAT_TOKEN", "OTHER")), Contains("damaged"));
+}
+
+TEST_CASE("a version 4 app with its own login does not get the token") {
+    const std::string stored = replaced(sample("app-v4"), "gateway/keep-prefix", "gateway/own-login");
+    const peerd::job_settings settings = peerd::decode_settings(peerd::decode_app_definition(stored).versions.at(0).options.extras);
+    CHECK((!settings.gateway.passes_token && settings.unknown.empty()));
+}
+
+TEST_CASE("a version 5 app opens") {
+    const peerd::app_definition app = peerd::decode_app_definition(sample("app-v5"));
+    const peerd::job_settings settings = peerd::decode_settings(app.versions.at(0).options.extras);
+    CHECK((settings.gateway.passes_token && settings.replica.has_disposable_files && !settings.replica.is_migrated));
+    CHECK(settings.replica.excluded.at(0) == "*.key");
+    CHECK(peerd::encode_app_definition(app) == sample("app-v5"));
 }
 
 TEST_CASE("scaling keeps a version's id once it is not local") {

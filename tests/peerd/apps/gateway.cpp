@@ -59,10 +59,27 @@ TEST_CASE("only a check that was asked for takes a missing route or another prot
     settings.health_path = "/up";
     CHECK(judged(settings, 404) == verdict::unhealthy);
     settings.health_path = "";
-    settings.needs_protocol = true;
     CHECK(judged(settings, 503) == verdict::healthy);
     settings.waits_for_loading = true;
     CHECK(judged(settings, 503) == verdict::unhealthy);
+}
+
+TEST_CASE("a new build must answer its root without a server error") {
+    using verdict = peerd::replica_health::verdict;
+    const auto judged = [](int status) {
+        peerd::replica_settings settings;
+        settings.rollout = 1;
+        peerd::replica_health health(settings);
+        peerd::health_result found{.complaint = "failed", .has_connected = true, .status = 404};
+        found.protocol = peerd::program_protocol::http1;
+        CHECK(health.judge(found) == verdict::unchanged);
+        CHECK(health.check().path == "/");
+        found.status = status;
+        return health.judge(found);
+    };
+    for (const int status : {302, 401, 404, 501}) CHECK(judged(status) == verdict::healthy);
+    for (const int status : {502, 503, 504}) CHECK(judged(status) == verdict::unhealthy);
+    for (const int status : {0, 500, 507}) CHECK(judged(status) == verdict::wrong);
 }
 
 TEST_CASE("a replica forgets the session that has been unused for longest") {

@@ -40,11 +40,11 @@ def get(url, trusted=None, body=None, **headers):
 def token():
     start_daemon()
     assert "--public has no effect" in peerd("deploy", "--name", "web", "--public", "/open", *program("a"), code=2)
-    url = deploy("web", *GUARDED, "--public", "/open", "--idle", "1", *program("a"))
+    url = deploy("web", *GUARDED, "--pass-token", "--public", "/open", "--idle", "1", *program("a"))
     running("web", 0)
     with socket.create_connection(("127.0.0.1", int(url.rpartition(":")[2])), 200) as tunnel:
         tunnel.sendall(b"\x16\x03\x01\x02\x00")
-        assert tunnel.recv(12) == b"HTTP/1.1 401"
+        assert tunnel.recv(12) == b"HTTP/1.1 400"
     assert get(url) == get(url, Authorization="Bearer wrong") == 401 and status_of("web")["starts"] == 1
     assert get(url + "/open")["text"] == "a"
 
@@ -103,16 +103,17 @@ def tls():
 
 
 def own_tls():
-    """It keeps working, and options that need to read its requests are named or refused."""
+    """It must be declared, and then has no option that needs to read its requests."""
     start_daemon()
     options = certify("own")
     secure = program("a", "own.crt", "own.key")
-    for wrong in (options, ["--prefix", "/a"], ["--health", "none", "--host", "a.test"], [*GUARDED, "--public", "/a"]):
-        assert "speaks TLS" in peerd("deploy", "--name", "web", *wrong, *secure, code=1)
-    command = Process(PEERD, "deploy", "--name", "web", "--min", "2", "--route-by", "header:User", *GUARDED, *secure)
-    assert command.child.wait(240) == 0 and "does not check the token" in command.output() and "--route-by" in command.output()
-    url = status_of("web")["url"].replace("http", "https")
-    assert len({get(url + "/checked", "own.crt", X_Key=TOKEN)["pid"] for _ in range(6)}) == 1
+    for guessed in ([], GUARDED, ["--health", "none"]):
+        assert "deploy it with --tcp" in peerd("deploy", "--name", "web", "--ready-limit", "20", *guessed, *secure, code=1)
+    for wrong in (options, ["--prefix", "/a"], ["--host", "a.test"], ["--route-by", "header:User"], GUARDED):
+        assert "--tcp" in peerd("deploy", "--name", "web", "--tcp", *wrong, *secure, code=1)
+    url = deploy("web", "--tcp", "--min", "2", "--route-by", "client", *secure).replace("http", "https")
+    running("web", 2)
+    until(lambda: len({get(url, "own.crt")["pid"] for _ in range(6)}), lambda count: count == 1)
 
 
 def sharing():

@@ -47,39 +47,68 @@ def warnings(name="web"):
     return "\n".join(status_of(name)["warnings"])
 
 
+def status(url, *options):
+    return int(get(url, "--no-fail", "-k", "-o", "/dev/null", "-w", "%{http_code}", *options))
+
+
 def rollback():
+    """It changes the build, and never who has access."""
     start_daemon()
-    deploy(*GUARDED, "--public", "/*", "--env", "A=private")
-    deploy(*GUARDED, "--access-log")
-    peerd("app", "scale", "web", "--min", "2", "--max", "4")
-    first, second = "--public /*, --env A\n", "--min 2, --max 4, --access-log\n"
-    for restored, dropped in ((first, second), (second, first)):
-        text = said("app", "rollback", "web")
-        assert "restores " + restored in text and "drops " + dropped in text and "private" not in text, text
-    deploy("--keep-options", script='true; exec "$@"')
-    assert "warning" not in said("app", "rollback", "web")
+    deploy("--env", "A=first", script='BUILD=one exec "$@"')
+    deploy(*GUARDED, *certify("web"), "--env", "A=second", script='BUILD=two exec "$@"')
+    peerd("app", "scale", "web", "--min", "2")
+    for options, wanted in (("", "one second"), ("", "two second"), ("--with-settings", "one second")):
+        assert "warning" not in said("app", "rollback", "web", *options.split())
+        running("web", 2)
+        url = status_of("web")["url"]
+        assert url.startswith("https") and status(url) == 401 and returned(url, "{BUILD} {A}", "-H", "X-Key: " + TOKEN) == wanted
+    deploy("--unset", "all", "--env", "A=third", script='BUILD=three exec "$@"')
+    deploy(*GUARDED, "--env", "A=fourth", script='BUILD=four exec "$@"')
+    said("app", "rollback", "web", "--with-settings")
+    url = status_of("web")["url"]
+    assert status(url) == 401 and returned(url, "{BUILD} {A}", "-H", "X-Key: " + TOKEN) == "three third"
 
 
 def files():
+    """A write that could not last fails."""
     start("ab")
-    deploy("--on", "a")
-    url = status_of("web")["url"]
-    assert "has written" not in deploy()
-    get(url + "/write/one")
-    assert "has written one," in said("app", "rollback", "web")
-    get(url + "/write/two")
-    assert "has written" not in said("app", "scale", "web", "--min", "1")
-    assert "has written two," in said("app", "scale", "web", "--max", "2")
-    deploy("--where", "name=b", "--min", "1", "--volume", "state=data")
-    get(url + "/write/data/kept")
-    get(url + "/write/three")
-    assert "has written three, which" in deploy("--keep-options")
-    get(url + "/write/four")
-    assert "has written four, which this removal deletes" in said("app", "remove", "web")
+    for options in (["--on", "a"], ["--where", "name=b", "--min", "1", "--volume", "state=data"]):
+        deploy(*options)
+        url = status_of("web")["url"]
+        assert [status(f"{url}/write/{each}") for each in ("new", "app.py", "TMPDIR/scratch")] == [507, 507, 200]
+        until(warnings, lambda text: "--volume" in text and "--disposable-files" in text)
+    assert status(url + "/write/data/kept") == 200
+    early = attempt("deploy", "--name", "web", "--", "/bin/sh", "-ec", "echo > state; sleep 600")
+    assert early.returncode == 1 and "--disposable-files" in early.stderr, early
+    for given in ("--disposable-files", ""):
+        deploy(*given.split())
+        assert status(url + "/write/new") == 200 and not warnings()
+    assert peerd("volume", "get", "state", "kept", "-") == "text"
+
+
+def exclusions():
+    start_daemon()
+    Path("site").mkdir()
+    for name in ("page", "notes", "draft"):
+        Path("site", name).touch()
+    program = ["--working-dir", "site", "--", sys.executable, "-m", "http.server", "-b", "127.0.0.1", "{port}"]
+    for options, served in (("--exclude notes", [200, 404, 200]), ("", [200, 404, 200]), ("--exclude draft", [200, 404, 404]),
+                            ("--unset exclude=notes", [200, 200, 404])):
+        said("deploy", "--name", "web", *options.split(), *program)
+        assert [status(f"{status_of('web')['url']}/{name}") for name in ("page", "notes", "draft")] == served, options
+
+
+def crashing():
+    """A request that kills its replica is repeated once."""
+    start_daemon()
+    deploy("--min", "4")
+    running("web", 4)
+    assert status(status_of("web")["url"] + "/crash") == 502
+    running("web", 4)
+    assert until(lambda: peerd("app", "logs", "web").count("crashes\n"), lambda count: count >= 2) == 2
 
 
 def later_build():
-    """A local app keeps its folder while it is idle."""
     need("cc")
     start_daemon()
     shutil.copy2(Path(__file__).with_name("losses_app.py"), "app.py")
@@ -88,11 +117,9 @@ def later_build():
     compile_c("build/bin/server", source % "deployed")
     said("deploy", "--name", "web", "--idle", "1", "--files", "app.py", "--", os.path.abspath("build/bin/server"), sys.executable, "app.py")
     url = status_of("web")["url"]
-    get(url + "/write/state")
     wait_for_app("web", "idle")
     compile_c("build/bin/server", source % "later")
     assert "Build: deployed" in get(url + "/?Build={BUILD}", "-gi")
-    assert "has written state, which" in said("app", "remove", "web")
 
 
 def entering():
@@ -133,7 +160,7 @@ def cut():
     start("ab")
     deploy("--on", "a", "--drain-timeout", "1")
     url = status_of("web")["url"]
-    for change in (lambda: deploy("--keep-options", "--where", "name=b"), lambda: peerd("app", "rollback", "web")):
+    for change in (lambda: deploy("--where", "name=b"), lambda: peerd("app", "rollback", "web")):
         clients = [subprocess.Popen(curl(url + "/unfinished", each), stdout=subprocess.PIPE) for each in protocols(url)]
         for client in clients:
             cleanup.callback(client.kill)
@@ -150,22 +177,20 @@ def cookies():
     url = status_of("web")["url"]
 
     def set_cookie(text, *options, at=url):
-        return get(at + "/?" + urllib.parse.urlencode({"Set-Cookie": text}), "-i", *options).lower().count("set-cookie:")
+        head = get(at + "/?" + urllib.parse.urlencode({"Set-Cookie": text}), "-i", *options)
+        return [line.partition(" ")[2] for line in head.splitlines() if line.lower().startswith("set-cookie:")]
 
     for protocol in protocols(url + "/"):
-        jar = [protocol, "-A", "Gecko", "-b", "jar", "-c", "jar"]
-        assert set_cookie("a=1; Path=/unused; path=/auth; HttpOnly", *jar) == 2
+        jar = [protocol, "-b", "jar", "-c", "jar"]
+        set_cookie("a=1; Path=/unused; path=/auth; HttpOnly", *jar)
         assert (get(url + "/auth/cookies", *jar), get(url + "/cookies", *jar)) == ("a=1", "None")
         set_cookie("a=; Path=/auth; Max-Age=0", *jar)
         assert get(url + "/auth/cookies", "-b", "jar") == "None"
-    for text in ("path=/auth", "a=1; Path=/web", "a=1; Path=/web/auth", "a=1; Path=", "session=private; Path=/"):
-        assert set_cookie(text, "-A", "Gecko") == 1
-    assert set_cookie("a=1; Path=/auth") == 1
-    assert not warnings()
+    for text in ("path=/auth", "a=1; Path=/web", "a=1; Path=/web/auth", "a=1; Path=", "__Host-a=1; Path=/"):
+        assert set_cookie(text) == [text]
+    assert set_cookie("session=private; Path=/") == ["session=private; Path=/web"]
     deploy("--prefix", "/other", "--keep-prefix", "--listen", urllib.parse.urlsplit(url).netloc, name="other")
-    assert "cookie session for" in warnings() and not warnings("other")
-    set_cookie("id=1; Path=/", at=status_of("other")["url"])
-    assert "cookie id for" in warnings("other")
+    assert set_cookie("id=1; Path=/; Secure", at=status_of("other")["url"]) == ["id=1; Path=/other; Secure"]
 
 
 def redirections():
@@ -207,16 +232,16 @@ def variables():
     peerd("secret", "set", "X", stdin="hidden")
     both = ["--env", "X=plain", "--secret", "X"]
     for options, value in ((both, "hidden"), (both[:2], "plain"), (both[2:], "hidden")):
-        assert ("--env X has no effect" in deploy("--keep-options", *options)) == (options == both)
+        assert ("--env X has no effect" in deploy(*options)) == (options == both)
         assert returned(status_of("web")["url"], "{X}") == value
     assert "--env X has no effect" in said("submit", *both, "--", "/bin/sh", "-c", 'test "$X" = hidden')
     deploy(*GUARDED)
-    assert "has no effect" in deploy("--keep-options", "--env", "COVEY_HTTP_TOKEN=plain")
+    assert "has no effect" in deploy("--env", "COVEY_HTTP_TOKEN=plain")
 
 
 def background():
     start_daemon()
-    for options, may_stop in ((["--min", "1"], False), (["--idle", "1"], True)):
+    for options, may_stop in ((["--min", "1"], False), (["--min", "0", "--idle", "1"], True)):
         deploy(*options)
         assert not warnings()
         get(status_of("web")["url"], "-H", "Status: 202")
@@ -249,9 +274,10 @@ def model_pages():
 
 def health_redirect():
     start_daemon()
-    for status, options in ((307, ["--max", "1"]), (302, ["--max", "2"])):
-        assert f"got status {status}, a redirect" in deploy("--health", f"/status/{status}", *options)
-        assert "a redirect" in warnings()
+    for code, options in ((307, ["--max", "1"]), (302, ["--max", "2"])):
+        shutil.copy2(Path(__file__).with_name("losses_app.py"), "app.py")
+        errors = peerd("deploy", "--name", "web", "--health", f"/status/{code}", "--ready-limit", "20", *options, sys.executable, "app.py", code=1)
+        assert f"got status {code}; give --health a path that answers 2xx" in errors, errors
     assert "redirect" not in deploy("--health", "/status/200")
 
 
@@ -266,16 +292,16 @@ def new_secret():
     text = store("X", "new")
     assert "app web keep their value of X" in text and "other" not in text, text
     assert "warning" not in store("COVEY_HTTP_TOKEN", "a" * 24)
-    deploy("--keep-options")
+    deploy()
     assert returned(status_of("web")["url"], "{X}") == "new"
 
 
 def repeated():
     start_daemon()
     for value, displaces in (("good", False), ("good", False), ("bad", False), ("bad", True)):
-        assert ("reaches no earlier one" in deploy("--env", "X=" + value)) == displaces
+        assert ("reaches no earlier one" in deploy(script=f'X={value} exec "$@"')) == displaces
     assert "changes nothing" in said("app", "rollback", "web")
-    deploy("--env", "X=good")
+    deploy(script='X=good exec "$@"')
     assert "changes nothing" not in said("app", "rollback", "web")
 
 
@@ -309,18 +335,7 @@ def during_roll():
     assert status_of("web")["build"] == 2
 
 
-def other_gateway():
-    peerd("keygen", "secrets.key")
-    start("ab", "--secrets-key", "secrets.key")
-    peerd("secret", "set", "COVEY_HTTP_TOKEN", stdin=TOKEN)
-    deploy(*GUARDED, "--on", "a,b")
-    url = status_of("web")["gateways"][1]["url"]
-    browser = ["-L", "--no-fail", "-b", "jar", "-c", "jar", "-H", "Accept: text/html", "-H", "Status: 401"]
-    get(f"{url}/?token={TOKEN}", *browser)
-    until(warnings, lambda text: "the gateway b: the program has answered 401" in text)
-
-
 if __name__ == "__main__":
     cases = (rollback, files, listener, cut, cookies, redirections, addresses, variables, background, late_options, model_pages,
-             health_redirect, new_secret, repeated, own_port, during_roll, other_gateway, later_build, entering)
+             health_redirect, new_secret, repeated, own_port, during_roll, exclusions, later_build, entering, crashing)
     run_case({case.__name__: case for case in cases}[sys.argv[1]])

@@ -3,6 +3,7 @@
 import http.server
 import os
 import socketserver
+import sys
 import time
 import urllib.parse
 from pathlib import Path
@@ -12,7 +13,14 @@ class Handler(http.server.BaseHTTPRequestHandler):
     def do_GET(self):
         path, _, query = self.path.partition("?")
         if path.startswith("/write/"):
-            Path(path.removeprefix("/write/")).write_text("text")
+            try:
+                Path(path.removeprefix("/write/").replace("TMPDIR", os.environ.get("TMPDIR", ""))).write_text("text")
+            except OSError as error:
+                print(error, file=sys.stderr, flush=True)
+                path = "/status/507"
+        if path == "/crash":
+            print("crashes", flush=True)
+            os._exit(1)
         status = path.removeprefix("/status/") if path.startswith("/status/") else self.headers.get("Status", "200")
         self.send_response(404 if path.startswith("/v2") else int(status))
         for name, value in urllib.parse.parse_qsl(query):

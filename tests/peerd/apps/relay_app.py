@@ -17,6 +17,9 @@ class Handler(socketserver.StreamRequestHandler):
             return
         while self.rfile.readline().strip():
             pass
+        if request[1] == b"/" or request[1].startswith(b"/v2/"):  # a health check
+            self.wfile.write(b"HTTP/1.0 404 Not Found\r\n\r\n")
+            return
         name = Path(sys.argv[1], request[1].decode().lstrip("/"))
         name.with_suffix(".begun").touch()
         response = b"HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 2\r\n\r\nok"

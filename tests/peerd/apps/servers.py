@@ -6,6 +6,7 @@ import queue
 import random
 import signal
 import ssl
+import subprocess
 import sys
 import threading
 import time
@@ -273,5 +274,28 @@ def models():
     load.ending.set()
 
 
+def postgres():
+    """It keeps its rows, its volume and --tcp through a roll and a kill."""
+    os.environ["PATH"] += ":" + subprocess.check_output(["pg_config", "--bindir"], text=True).strip()
+    Path.cwd().chmod(0o755)  # the server gives up root's privileges
+    start_daemon()
+    program = ["--working-dir", str(HERE.parents[2] / "examples/databases/postgresql"), "sh", "pg.sh", "serve", "{port}"]
+    options = ["--volume", "pg=data", "--idle", "0"]
+    assert "cannot check a token" in peerd("deploy", "--name", "pg", "--tcp", *GUARDED, *options, *program, code=1)
+    port = deploy("pg", "--tcp", *options, *program).rpartition(":")[2]
+
+    def query(text):
+        psql = ["psql", "-XAtq", "-h", "127.0.0.1", "-p", port, "-U", "postgres", "-c", text]
+        return until(lambda: subprocess.run(psql, capture_output=True, text=True, check=False), lambda done: done.returncode == 0).stdout
+
+    query("create table notes as select 'first'")
+    deploy("pg", "--env", "PGTZ=UTC", *program)
+    query("insert into notes values ('second')")
+    for pid in family(running("pg", 1).pop()):
+        with contextlib.suppress(ProcessLookupError):
+            os.kill(pid, signal.SIGKILL)
+    assert query("select * from notes") == "first\nsecond\n"
+
+
 if __name__ == "__main__":
-    run_case({case.__name__: case for case in (uvicorn, gunicorn, http_server, grpc_server, llama, grpc_calls, models)}[sys.argv[1]])
+    run_case({case.__name__: case for case in (uvicorn, gunicorn, http_server, grpc_server, llama, grpc_calls, models, postgres)}[sys.argv[1]])

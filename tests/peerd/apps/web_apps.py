@@ -76,7 +76,7 @@ def streamlit():
 
     browser = log_in("first")
     [replica] = [line for line in upload(browser, "before").splitlines() if line.startswith("build one")]
-    roll = Process(PEERD, "deploy", "--name", "web", "--keep-options", "--env", "BUILD=two", *program)
+    roll = Process(PEERD, "deploy", "--name", "web", "--env", "BUILD=two", *program)
     until(lambda: status_of("web")["replicas"], lambda replicas: any(each["build"] == 2 for each in replicas))
     assert replica in upload(browser, "during")
     assert roll.child.wait(500) == 0

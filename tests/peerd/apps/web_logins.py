@@ -78,7 +78,7 @@ def gitea():
     program = [str(Path(sys.executable).with_name("gitea")), "--work-path", os.getcwd(), "--config", os.path.abspath("app.ini")]
     run(*program, "migrate")
     run(*program, "admin", "user", "create", "--username", "ann", "--password", PASSWORD, "--email", f"ann@{HOST}", "--must-change-password=false")
-    local = deploy("git", *GUARDED, "--own-login", "--listen", PORT, "--health", "/api/healthz", "--ready-limit", "4m",
+    local = deploy("git", *GUARDED, "--listen", PORT, "--health", "/api/healthz", "--ready-limit", "4m",
                    *in_place(*program, "web", "--port", "{port}"))
 
     os.environ["GIT_TERMINAL_PROMPT"] = "0"
@@ -99,10 +99,11 @@ def gitea():
     assert "version" in run("wget", "-qO-", "--user", "anyone", "--password", TOKEN, local + "/api/v1/version")
 
     browser = start_browser()
-    for each in (url, local):
-        log_in(browser, each + "/user/login", "Password")
-        submit(browser, "ann/notes", user_name="ann", password=PASSWORD)
-        visit(browser, each + "/ann/notes/raw/branch/main/note.txt", "the second note")  # of a private repository
+    log_in(browser, url + "/user/login", "Password")
+    submit(browser, "hides its origin", user_name="ann", password=PASSWORD)  # only HTTPS would show that the form is the app's own
+    log_in(browser, local + "/user/login", "Password")
+    submit(browser, "ann/notes", user_name="ann", password=PASSWORD)
+    visit(browser, local + "/ann/notes/raw/branch/main/note.txt", "the second note")  # of a private repository
 
 
 def django():

@@ -198,7 +198,7 @@ def ports():
     assert "job echo has ended" in forwarder.output()
 
     server = "echo of the app > page; exec python3 -m http.server --bind 127.0.0.1 $PORT"
-    alice("deploy", "--name", "web", "--on", "two", "--files", write("file", ""), "sh", "-c", server)
+    alice("deploy", "--name", "web", "--on", "two", "--disposable-files", "--files", write("file", ""), "sh", "-c", server)
     _, address = start_forwarding(alice, "web")
     opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
     assert opener.open(f"http://{address[0]}:{address[1]}/page", timeout=240).read() == b"of the app\n"

@@ -45,11 +45,11 @@ def start_schedule(options):
 
 
 def start_replica(options):
-    peerd("deploy", "--name", "web", "--min", "1", "--gpus", "1", *options)
+    peerd("deploy", "--name", "web", "--min", "1", "--gpus", "1", "--disposable-files", *options)
     command = Process("sh", "-c", 'while "$0" app logs web; do sleep 0.2; done', PEERD)
 
     def stop():
-        peerd("deploy", "--name", "web", "sh", "-c", "exec python3 -m http.server --bind 127.0.0.1 $PORT")
+        peerd("deploy", "--name", "web", "--unset", "all", "sh", "-c", "exec python3 -m http.server --bind 127.0.0.1 $PORT")
         command.expect("(drained)\n")
         command.kill()
         peerd("app", "remove", "web")

@@ -281,10 +281,8 @@ def replacements():
     for _ in range(2):
         assert "drops" not in run(*SCHEDULE, *options, "true")[1]
     server = [sys.executable, "-m", "http.server", "-b", "127.0.0.1", "{port}"]
-    run("deploy", "--name", "web", "--listen", "0", *files, *server)
-    for command in (SCHEDULE, ["deploy", "--name", "web", "--keep-options"]):
-        assert "sends notes, which the previous" in run(*command, "--dry-run", *files[:2], *server)[1]
-        assert "kept back" not in run(*command, "--dry-run", *files[:3], "n*", *server)[1]
+    assert "sends notes, which the previous" in run(*SCHEDULE, "--dry-run", *files[:2], *server)[1]
+    assert "kept back" not in run(*SCHEDULE, "--dry-run", *files[:3], "n*", *server)[1]
     errors = run(*SCHEDULE, "true")[1]
     assert "drops --overlap, --cpus, --files or --working-dir, --env A, --output out;" in errors, errors
 

@@ -18,8 +18,9 @@ EXCUSED = {
     "--tty": "it needs a terminal, and otherwise takes the path of --interactive",
     "--attach": "it is the socket protocol of the Python package; see tests/python/test_cluster.py",
     "--ready-limit run": "a busy machine would exceed any value that is worth drawing",
-    **dict.fromkeys(["--tls-cert", "--tls-key", "--model", "--own-login", "--trusted-proxy"], "only the relay reads it; see tests/peerd/relay"),
-    "--keep-options": "the model judges each build by its own options; see tests/peerd/apps",
+    **dict.fromkeys(["--tls-cert", "--tls-key", "--model", "--pass-token", "--trusted-proxy"], "only the relay reads it; see tests/peerd/relay"),
+    "--unset": "each build unsets all, and is judged by its own options; see tests/peerd/apps/model.py",
+    "--tcp": "it excludes most other options; see tests/peerd/apps",
     "--token-secret": "it takes the path of --secret COVEY_HTTP_TOKEN, under another name",
     "--peers deploy": "the app is no covey program",
 }

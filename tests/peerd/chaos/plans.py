@@ -68,6 +68,7 @@ APP = PLACEMENT | {
     "--cors-origin": lambda r, p: "http://site.test",
     "--request-timeout": lambda r, p: 60,
     "--access-log": lambda r, p: None,
+    "--disposable-files": lambda r, p: None,
     "--min": lambda r, p: 1,
     "--max": lambda r, p: 2,
     "--concurrency": lambda r, p: 2,

@@ -224,7 +224,7 @@ class Workload:
         build = Build(self.owner, name, set() if is_last else names, not is_last, self.random, "web")
         self.builds[build.key] = self.run.witness.plans[build.key] = build
         words = ["--name", "web", "--listen", f"0.0.0.0:{self.port}", "--on", ",".join(host.name for host in self.gateways), *build.words()]
-        words += ["--allow-unauthenticated"] * ("--secret" not in build.names)
+        words += ["--unset", "all"] + ["--allow-unauthenticated"] * ("--secret" not in build.names)
         command = self.peerd.insist if is_last else self.peerd
         result = self.app.write(build.key, lambda: command("deploy", *words, *self.program(build)))
         self.history.expect(result.code != 0 or not build.fault, "broken build", f"{build.key} {build.fault}, and is deployed")

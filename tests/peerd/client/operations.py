@@ -145,7 +145,7 @@ def losses():
     assert "warning: app web: cannot commit the volume site" in warnings_of("app", "remove", "web")
     client().deploy([shell(f"echo $$ > v/pid; {SERVER}", name="web", volume="other=v", commit_every=0)])
     break_volume("other")
-    without_volume = warnings_of("deploy", "--name", "web", "--", "sh", "-c", SERVER)
+    without_volume = warnings_of("deploy", "--name", "web", "--unset", "volume", "--", "sh", "-c", SERVER)
     assert without_volume.count("warning: app web: cannot commit the volume other") == 1, without_volume
 
     daemon.kill()
@@ -198,7 +198,7 @@ def sessions():
         assert list(pool.map(client().read_file, ["files"] * 6, [name] * 6)) == [b"text"] * 6
 
     with client().scope() as scoped:
-        scoped.deploy([shell(f"echo here > text; {SERVER}", name="brief")], temporary=True)
+        scoped.deploy([shell(f"echo here > text; {SERVER}", name="brief", disposable_files=True)], temporary=True)
         assert fetch(f"http://{scoped.forward('brief')}/text") == b"here\n"
     assert not client().apps()
     # A caller that is killed during a deployment leaves no replica.

@@ -203,7 +203,8 @@ def upgrade():
     before = inventory(OLD)
     assert all(before.values()), before
     changes = peerd("volume", "check-upgrade", "one")
-    assert "app notes gets the latest version of the volume notes" in changes and "echo" not in changes, changes
+    assert "app notes gets the latest version of the volume notes" in changes and "echo gets" not in changes, changes
+    assert any("echo, notes" in line and "--unset disposable-files" in line for line in changes.splitlines()), changes
     request(OLD, "notes", "/add/last")  # just before the daemons stop
 
     cluster.upgrade()

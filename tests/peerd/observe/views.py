@@ -280,8 +280,8 @@ def tokens():
     mesh = ["--address", address, "--key-file", "key"]
     dashboard = Dashboard(*mesh)
     peerd("secret", "set", *mesh, "COVEY_HTTP_TOKEN", stdin="0123456789abcdef")
-    url = json.loads(peerd("deploy", *mesh, "--json", "--name", "chat", "--secret", "COVEY_HTTP_TOKEN", "--no-libraries", "/bin/sh", "-c",
-                           'exec "$0" -c "$1"', sys.executable, ENGINE))["url"]
+    url = json.loads(peerd("deploy", *mesh, "--json", "--name", "chat", "--secret", "COVEY_HTTP_TOKEN", "--pass-token", "--no-libraries",
+                           "/bin/sh", "-c", 'exec "$0" -c "$1"', sys.executable, ENGINE))["url"]
     request = urllib.request.Request(url + "/v1/completions", b"{}", {"Authorization": "Bearer 0123456789abcdef"})
     assert fetch(request).count("data:") == 3
     until(lambda: dashboard.get("/metrics"), lambda text: re.search(r'^covey_app_tokens_total{peer="\S+",app="chat"} 3$', text, re.MULTILINE))

@@ -56,7 +56,8 @@ def credentials():
     assert relay("load")["demands"] == 0, "a request without the token starts a replica"
 
     replica = Replica("a")
-    relay.route(replica)
+    relay("offer", "a", replica.port, TOKEN)  # it checks the token too
+    relay("replicas", "a")
     for header in (BEARER, f"authorization: token  {TOKEN}\r\n", f"X-API-Key: {TOKEN}\r\n", f"Cookie: a=b; id={TOKEN}; c=d\r\n", basic(TOKEN),
                    f"Authorization: Bearer another\r\nAnything: {TOKEN}\r\n"):
         client = connect(relay.port, request(headers=header))
@@ -65,18 +66,11 @@ def credentials():
         assert take(replica, unless=client) is None and client.status() == 401, "a connection counts as checked"
     assert outcome(relay, [replica], request(target="/?token=old%2Btoken%2F0123456789%3D%3D")) == "a"
 
-    for opening in (b"\x16\x03\x01\x02\x00", b"get /page\r\n", b"GET page\r\n"):
-        assert outcome(relay, [replica], opening) == 401
-    relay("replicas")
-    assert outcome(relay, [replica], b"\x16\x03\x01") == 401 and relay("load")["demands"] == 0
-    relay("offer", "b", replica.port, TOKEN, 3)  # it speaks TLS itself
-    relay("replicas", "b")
-    connect(relay.port, b"\x16\x03\x01")
-    take(replica).expect(b"\x16\x03\x01")
-
-    host, far = Relay(), Replica("far")
-    relay.route(far, host=host)
-    assert outcome(relay, [far], b"get /page\r\n") == 401
+    for kind in ("", "tcp", "mixed"):  # the token wins over whatever else the rules say
+        relay = Relay()
+        replica = add_app(relay, "web", f"token={TOKEN}", kind)
+        for opening in (b"\x16\x03\x01\x02\x00", b"get /page\r\n\r\n", b"GET page\r\n\r\n", b"*1\r\n$4\r\nPING\r\n\r\n"):
+            assert outcome(relay, [replica], opening) in (400, 401), opening
 
 
 def public():
@@ -114,9 +108,7 @@ def rotation():
         for sent, passed in ((BEARER, BEARER.replace(TOKEN, NEW)), (basic(TOKEN), basic(NEW)), (f"Api-Key: {NEW}\r\n",) * 2,
                              (f"X-Request-Id: {TOKEN}\r\n",) * 2):
             client, server = connect(relay.port, request("PUT", headers=sent, body=TOKEN.encode())), take(replica)
-            server.head()
-            server.close()
-            assert passed.encode() in answer(take(replica), client, TOKEN.encode())
+            assert passed.encode() in answer(server, client, TOKEN.encode())
 
 
 def expected_app(apps, host, path, model):

@@ -29,6 +29,7 @@ def login():
     relay = Relay()
     other = add_app(relay, "other", "prefix=/other", f"token={TOKEN}")
     replica = add_app(relay, "web", "prefix=/web", f"token={TOKEN}", "origin=https://friend")
+    relay("offer", "web", replica.port, TOKEN)  # it checks the token too
     client = connect(relay.port, request(target="/web/", headers=PAGE))
     assert client.status() == 401 and b'type="password"' in client.rest()
     assert " 401 " in own_head(relay, target="/web/", headers="Authorization: Bearer wrong\r\nCovey-Login: 1\r\n")

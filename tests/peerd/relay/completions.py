@@ -118,10 +118,10 @@ def unbegun():
             client, server = begin(relay, replicas, target)
             server.send(sent)
             assert not select.select([client], [], [], 1.2 if sent else 0)[0]
+            server.replica.kill()
             server.close()
-            other = take(*replicas)
-            assert other.replica is not server.replica
-            answer(other, client, BODY)
+            answer(take(*(each for each in replicas if each is not server.replica)), client, BODY)
+            server.replica.start()
 
         client, server = begin(relay, replicas)
         server.send(STREAM + chunk(delta(content="a")))

@@ -107,7 +107,8 @@ private:
             if (word.starts_with("key=")) options.key = value;
             if (word.starts_with("timeout=")) options.request_timeout = std::chrono::milliseconds(std::stoi(value));
             if (word.starts_with("proxy=")) rules.trusted_proxies.push_back(peerd::parse_ip_network(value));
-            rules.has_own_login |= word == "own-login";
+            rules.is_tcp |= word == "tcp";
+            rules.is_mixed |= word == "mixed";
             rules.keeps_prefix |= word == "keep-prefix";
             options.logs_access |= word == "log";
         }

@@ -51,20 +51,23 @@ def pages():
         assert own in head and head.count("-Policy: ") == 1, head
 
 
-def own_login():
+def hidden_token():
     relay = Relay()
-    replica = add_app(relay, "web", f"token={TOKEN}", f"token={NEW}", "own-login")
+    replica = add_app(relay, "web", f"token={TOKEN}", f"token={NEW}")
     cookie, own = log_in(relay), "Authorization: Bearer own\r\nX-API-Key: own\r\nCookie: own=1\r\n"
 
     def seen(**parts):
         return sorted(exchange(relay, replica, request(**parts))[1].replace(b"X-Forwarded-For: 127.0.0.1\r\n", b"").split(b"\r\n"))
 
     for sent, passed in ((cookie, ""), (BEARER, ""), (basic(TOKEN), ""), (cookie + own, own), (f"X-Token: {NEW}\r\n{own}", own),
-                         (f"X-Token: {NEW}\r\n{BEARER}", ""), (basic(f"{TOKEN}:pass:word"), basic("pass:word"))):
+                         (f"X-Token: {NEW}\r\n{BEARER}", ""), (basic(f"{TOKEN}:pass:word"), basic("pass:word")),
+                         (f"Cookie: a=1; id={TOKEN}; b=2\r\n", "Cookie: a=1; b=2\r\n"), (f"Anything: {NEW}\r\n", ""),
+                         (f"{cookie}Referer: http://app/?a=1&token={NEW}\r\n", "Referer: http://app/?a=1\r\n"),
+                         (f"Sec-WebSocket-Protocol: chat, {NEW}\r\n", "Sec-WebSocket-Protocol: chat\r\n")):
         assert seen(headers=sent) == sorted(request(headers=passed).split(b"\r\n")), sent
     for sent, passed in ((f"/?token={NEW}", "/"), (f"/a?b&token={NEW}&token=own", "/a?b&token=own"), ("/?a&&b&", "/?a&&b&")):
         assert f"GET {passed} HTTP/1.1".encode() in seen(target=sent, headers=cookie)
-    for method, headers, wanted in (("POST", "", 200), ("GET", "", 401), ("POST", fetched("same-site", "navigate", "document"), 401)):
+    for method, headers, wanted in (("POST", "", 401), ("GET", "", 401), ("POST", fetched("same-site", "navigate", "document"), 401)):
         assert exchange(relay, replica, request(method, headers=f"{cookie}Origin: null\r\n{headers}"))[0] == wanted
     assert outcome(relay, [replica], request(headers=own)) == 401
 
@@ -146,4 +149,4 @@ def proxies():
 
 
 if __name__ == "__main__":
-    run_case({case.__name__: case for case in (pages, own_login, challenge, logout, revocation, proxies)}[sys.argv[1]])
+    run_case({case.__name__: case for case in (pages, hidden_token, challenge, logout, revocation, proxies)}[sys.argv[1]])

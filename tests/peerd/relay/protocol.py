@@ -6,7 +6,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 from harness import run_case, until
-from wires import OK, TIMEOUT, Relay, Replica, answer, both_ways, connect, request, take
+from wires import OK, TIMEOUT, Relay, Replica, Wire, answer, both_ways, connect, request, take
 
 CHUNKED = "Transfer-Encoding: chunked\r\n"
 
@@ -34,8 +34,9 @@ def framing():
 
 def headers():
     for relay, replica, _ in both_ways():
-        client = connect(relay.port, request(headers="x-forwarded-for: one\r\nA: b\r\nX-Forwarded-For: two\r\n"), source="127.0.0.7")
-        assert answer(take(replica), client) == request(headers="A: b\r\nX-Forwarded-For: one, two, 127.0.0.7\r\n")
+        claims = "x-forwarded-for: one\r\nA: b\r\nX_Forwarded_For: two\r\nX-Forwarded-Host: c\r\nForwarded: for=d\r\nX-Real-IP: e\r\n"
+        client = connect(relay.port, request(headers=claims), source="127.0.0.7")
+        assert answer(take(replica), client) == request(headers="A: b\r\nX-Forwarded-For: 127.0.0.7\r\n")
         used = set()
         for _ in range(20):
             client, server = connect(relay.port, request(headers="Connection: close\r\n")), take(replica)
@@ -130,8 +131,18 @@ def reuse():
 
 
 def tunnels():
-    for relay, replica, _ in both_ways():
-        for opening in (b"\x16\x03\x01\x02\x00", b"GET key\r\n", b"*1\r\n$4\r\nPING\r\n", b"ping", b"{}"):
+    for kind, (relay, replica, host) in [(kind, each) for kind in ("tcp", "mixed") for each in both_ways()]:
+        assert connect(relay.port, b"\x16\x03\x01\x02\x00").status() == 400, "the protocol is guessed"
+        relay("app", "web", kind)
+        relay.route(replica, host=host if host is not relay else None)
+        if kind == "tcp":  # its program may speak first
+            client = connect(relay.port)
+            server = Wire(replica.listener.accept()[0])
+            server.send(b"220 hello")
+            server.close()
+            assert client.rest() == b"220 hello"
+            client.close()
+        for opening in (b"\x16\x03\x01\x02\x00", b"GET key\r\n", b"*1\r\n$4\r\nPING\r\n", b"{}", *[b"ping", request()] * (kind == "tcp")):
             client, server = connect(relay.port, opening), take(replica)
             server.expect(opening)
             client.send(request())
@@ -141,6 +152,7 @@ def tunnels():
             server.send(b"bye")
             server.close()
             assert client.rest() == b"bye"
+    for relay, replica, _ in both_ways():
         client, server = connect(relay.port, request("CONNECT", "app:1") + b"early"), take(replica)
         server.head()
         server.send(b"HTTP/1.1 200 OK\r\n\r\n")
@@ -172,7 +184,7 @@ def probes():
     relay, replica = Relay(), Replica("a")
     assert relay("probe", replica.port, 100000) == ""
     with ThreadPoolExecutor() as pool:
-        for response, failure in ((OK, ""), (b"HTTP/1.1 103 Hints\r\n\r\nHTTP/1.0 302 Found\r\n\r\n", ""),
+        for response, failure in ((OK, ""), (b"HTTP/1.1 103 Hints\r\n\r\nHTTP/1.0 302 Found\r\n\r\n", "GET /up got status 302"),
                                   (OK.replace(b"200", b"503"), "GET /up got status 503"), (b"", "GET /up was closed without a response"),
                                   (b"-ERR unknown command", "GET /up got a response that is not HTTP")):
             result = pool.submit(relay, "probe", replica.port, 100000, "/up", "token")

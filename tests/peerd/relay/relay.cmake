@@ -16,5 +16,5 @@ covey_add_peerd_script(relay relay/access.py test_relay credentials short_token 
 covey_add_peerd_script(relay relay/http2.py test_relay translation interruptions early_answers choices)
 covey_add_peerd_script(sessions relay/sessions.py test_relay changes mentions own_cookie failures)
 covey_add_peerd_script(browsers relay/browsers.py test_relay login accidents cors prefixes timeout access_log)
-covey_add_peerd_script(browsers relay/logins.py test_relay pages own_login challenge logout revocation proxies)
+covey_add_peerd_script(browsers relay/logins.py test_relay pages hidden_token challenge logout revocation proxies)
 set_tests_properties(relay.lost PROPERTIES LABELS "cluster;full")

@@ -1,5 +1,6 @@
 """Where the relay sends requests, also when replicas and hosts fail: routing.py CASE"""
 
+import itertools
 import signal
 import socket
 import sys
@@ -10,6 +11,7 @@ from harness import run_case, until
 from wires import OK, Relay, Replica, Wire, answer, both_ways, connect, request, take
 
 LONG_MS = 600000
+NUMBERS = itertools.count()
 IDLE = {"in_flight": 0, "ejected": 0}
 EJECTED = {"in_flight": 0, "ejected": 1}
 
@@ -144,36 +146,32 @@ def starvation():
 
 
 def retries():
+    """A request is repeated once after its replica's death, if HTTP allows that, and never while that replica lives."""
     for relay, replica, host in both_ways():
-        body = b"x" * 300000
-        client = connect(relay.port)
-        client.send_later([request("PUT", body=body)])
-        for count, end in ((1000, Wire.reset), (len(body), Wire.close)):
-            server = take(replica)
-            server.head()
-            server.read(count)
-            server.send(OK[:20])
-            end(server)
-        answer(take(replica), client, body)
-
-        def is_retried_after_the_head(relay=relay, replica=replica):  # not if this process pauses for longer than a response is held
-            client, server = connect(relay.port, request()), take(replica)
-            server.head()
-            server.send(OK[:-1])
-            server.close()
-            server = take(replica, unless=client)
-            return server and answer(server, client)
-
-        assert any(is_retried_after_the_head() for _ in range(5))
-        for method, size, attempts in (("POST", 1, 1), ("PATCH", 0, 1), ("PUT", 2 << 20, 1), ("GET", 0, 4)):
+        def fail(method, size, begun=b"", deaths=1, end=Wire.close, relay=relay, host=host):
+            """Returns the client, and its request at the next replica or None."""
+            replicas = [Replica(f"r{next(NUMBERS)}") for _ in range(3)]
+            relay.route(*replicas, host=host if host is not relay else None)
             client = connect(relay.port)
             client.send_later([request(method, body=b"x" * size)])
-            for _ in range(attempts):
-                server = take(replica)
+            for _ in range(max(deaths, 1)):
+                server = take(*replicas)
                 server.head()
                 server.read(size)
-                server.close()
-            assert client.status() == 502, method
+                server.send(begun)
+                if deaths:
+                    replicas.remove(server.replica)
+                    server.replica.kill()
+                end(server)
+            return client, take(*replicas, unless=client)
+
+        for end in (Wire.reset, Wire.close):
+            client, server = fail("PUT", 300000, OK[:20], end=end)
+            answer(server, client, b"x" * 300000)
+        assert any(fail("GET", 0, OK[:-1])[1] for _ in range(5))  # not if this process pauses for longer than a response is held
+        for method, size, deaths in (("POST", 1, 1), ("PATCH", 0, 1), ("PUT", 2 << 20, 1), ("GET", 0, 2), ("GET", 0, 0), ("PUT", 1, 0)):
+            client, server = fail(method, size, deaths=deaths)
+            assert server is None and client.status() == 502, (method, deaths)
 
         spare = Replica("b")
         replica.kill()
@@ -204,15 +202,15 @@ def silence():
     """A stopped process closes nothing and answers nothing, like a host that has vanished."""
     relay, host, far, near = Relay(), Relay(), Replica("a"), Replica("b")
     relay.route(far, host=host)
-    (reader, _), (writer, server), (streamed, stream) = [(connect(relay.port, request(each)), take(far)) for each in ("GET", "POST", "POST")]
+    (reader, slow), (writer, server), (streamed, stream) = [(connect(relay.port, request(each)), take(far)) for each in ("GET", "POST", "POST")]
     address = host("hop")
     host.child.send_signal(signal.SIGSTOP)
     relay("offer", "b", near.port)
     relay("replicas", f"a,{address}", "b")
-    answer(take(near), reader)
-    assert relay("load")["a"] == {"in_flight": 2, "ejected": 1}
+    relay.wait(a={"in_flight": 3, "ejected": 1})
     assert [ask(relay, [near], request("POST")) for _ in range(3)] == ["b"] * 3
     host.child.send_signal(signal.SIGCONT)
+    answer(slow, reader)
     answer(server, writer)
     relay.wait(a={"in_flight": 1, "ejected": 0})
 

@@ -6,7 +6,7 @@ import signal
 import sys
 
 from harness import run_case
-from wires import OK, Relay, Replica, answer, connect, request, take
+from wires import Relay, Replica, answer, connect, request, take
 
 # How a response issues a key, and how a request shows it.
 KINDS = [("header:Id", "id: {}\r\n", "", {"headers": "Id: {}\r\n"}),
@@ -127,11 +127,8 @@ def failures():
     client, server = connect(gateway.port, request(headers="Id: far\r\n")), take(*cluster.replicas)
     server.head()
     server.close()
-    server = take(*cluster.replicas)
-    assert server.replica.name == "r0", "a retry leaves a replica that still runs"
-    server.head()
-    server.send(OK)
-    client.expect(OK)
+    assert client.status() == 502
+    assert cluster.ask(gateway, request(headers="Id: far\r\n"))[0] == "r0", "a session leaves a replica that still runs"
 
     cluster.replicas.pop(0).kill()
     cluster.far.child.kill()

@@ -61,8 +61,8 @@ def versions():
     put("v", {"model": b"old"})
     deploy("--volume", "v=v:ro")
     put("v", {"model": b"new", "later": b""})
-    assert "keeps version 1 of the volume v" in deploy("--keep-options")
-    assert "keeps version 1" not in deploy("--keep-options", "--volume", "v=v:ro")
+    assert "keeps version 1 of the volume v" in deploy()
+    assert "keeps version 1" not in deploy("--volume", "v=v:ro")
 
     peerd("volume", "get", "v", "/", "copy")
     assert "copy/later belongs to a later version" in peerd("volume", "get", "--force", "v@1", "/", "copy", code=1)

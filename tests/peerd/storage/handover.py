@@ -32,8 +32,8 @@ http.server.HTTPServer(("127.0.0.1", int(os.environ["PORT"])), Handler).serve_fo
 
 def deployment(*arguments, options=(), volume="v", commit_every="1h"):
     Path("server.py").write_text(SERVER)
-    return ["deploy", "--name", "web", "--volume", volume + "=v", "--commit-every", commit_every, "--ready-limit", "4m", "--health", "none",
-            *options, PYTHON, "server.py", *arguments]
+    return ["deploy", "--name", "web", "--unset", "all", "--volume", volume + "=v", "--commit-every", commit_every, "--ready-limit", "4m",
+            "--health", "none", *options, PYTHON, "server.py", *arguments]
 
 
 def ask(url, path=""):

@@ -31,8 +31,8 @@ constexpr std::string_view functions_for_users[] = {
     "peerd::add_schedule", "peerd::list_app_definitions", "peerd::list_schedules", "peerd::list_secret_users", "peerd::list_secrets",
     "peerd::remove_app", "peerd::remove_schedule", "peerd::remove_secret", "peerd::roll_app", "peerd::run_schedule", "peerd::scale_app",
     "peerd::set_secret", "peerd::tell_app_details", "peerd::tell_app_metrics", "peerd::tell_replica_logs", "peerd::tell_schedule_options",
-    "peerd::tell_app_contents", "peerd::tell_app_version", "peerd::tell_app_warnings", "peerd::tell_functions_key",
-    "peerd::check_app_request", "peerd::check_schedule", "peerd::ask_about_function",
+    "peerd::tell_app_version", "peerd::tell_app_warnings", "peerd::tell_functions_key", "peerd::check_app_request", "peerd::check_schedule",
+    "peerd::ask_about_function",
     // Storage
     "peerd::find_volume", "peerd::find_volume_pins", "peerd::forget_volume", "peerd::list_shares", "peerd::require_unused_volume",
     "peerd::set_share", "peerd::survey_storage", "peerd::tell_volume_states", "peerd::use_kept_files", "peerd::use_storage",

@@ -143,7 +143,6 @@ app_controller::changes app_controller::step(const app_entry& entry, const std::
         if (!is_in_charge(m_home, app)) continue;
         while (used.contains(stem + std::to_string(slot))) ++slot;
         made.starts.push_back(replica_spec(stem + std::to_string(slot++), app, is_next ? seen.rollout : 0));
-        made.starts.back().settings.replica.has_predecessor = is_next && entry.current;
         if (now < m_avoided_until) made.starts.back().settings.replica.avoided_daemon = m_avoided;
     }
     return made;

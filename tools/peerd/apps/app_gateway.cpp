@@ -77,35 +77,24 @@ route_options app_gateway::options_for(const app_definition& app, const app_entr
     options.key = version.options.route_by;
     options.max_in_flight = version.options.max_requests;
     options.wait_timeout += std::chrono::seconds(version.build.ready_limit_s);
-    options.access = credentials.rules_of(version);
+    options.access = credentials.rules_of(version, is_exposed());
     const gateway_settings own = decode_settings(version.options.extras).gateway;
     options.request_timeout = std::chrono::seconds(std::min<std::uint64_t>(own.request_timeout_s.value_or(0), UINT32_MAX));
     options.logs_access = own.has_access_log;
     // A new build answers before its roll has ended, so its token counts from the start.
     if (!version.has_token() && entry.next() != nullptr && entry.next()->versions[0].has_token() &&
         entry.next()->gateway_on(m_daemon) != nullptr) {
-        access_rules next = credentials.rules_of(entry.next()->versions[0]);
+        access_rules next = credentials.rules_of(entry.next()->versions[0], is_exposed());
         options.access.needs_token = true;
         options.access.tokens = std::move(next.tokens);
         options.access.public_paths = std::move(next.public_paths);
-        options.access.has_own_login = next.has_own_login;
     }
     return options;
 }
 
 void app_gateway::note_warning(const app_version& version, const gateway_credentials& credentials) {
-    std::string warning = credentials.failure_of(version);
-    m_lacks_token = !warning.empty() && version.has_token() && credentials.rules_of(version).tokens.empty();
-    const bool has_key = !version.options.route_by.empty() && version.options.route_by != "client";
-    const port_load load = warning.empty() && (has_key || version.has_token()) ? m_port->load() : port_load();
-    if (load.is_opaque) {
-        warning = "the gateway cannot read this program's connections, such as its own TLS";
-        if (version.has_token()) warning += ", so it does not check the token, and the program must";
-        if (has_key) warning += "; --route-by " + version.options.route_by + " does not apply";
-        warning += ". Let the program speak HTTP in clear, and use --tls-cert";
-    } else if (load.has_refused_token && version.has_token() && !declared_rules(version).has_own_login) {
-        warning = "the program has answered 401 to the gateway's token; if it has accounts of its own, deploy it with --own-login";
-    }
+    const std::string warning = credentials.failure_of(version, is_exposed());
+    m_lacks_token = !warning.empty() && version.has_token() && credentials.rules_of(version, is_exposed()).tokens.empty();
     if (std::exchange(m_warning, warning) != warning && !warning.empty())
         std::fprintf(stderr, "app %s: %s\n", m_name.c_str(), warning.c_str());
 }

@@ -41,6 +41,7 @@ public:
 private:
     route_options options_for(const app_definition& app, const app_entry& entry, const gateway_credentials& credentials) const;
     void note_warning(const app_version& version, const gateway_credentials& credentials);
+    bool is_exposed() const { return !covey::endpoint::parse(m_port->address()).is_loopback(); }
     void open(const std::string& listen, time now);
     void close(time deadline);
     std::vector<app_port*> ports() const;

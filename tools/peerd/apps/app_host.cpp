@@ -1,5 +1,6 @@
 #include <peerd/apps/app_host.hpp>
 
+#include <peerd/apps/app_changes.hpp>
 #include <peerd/apps/app_service.hpp>
 #include <peerd/apps/user_apps.hpp>
 #include <peerd/apps/volume_fit.hpp>
@@ -10,6 +11,7 @@
 
 #include <covey/call/expose.hpp>
 #include <covey/call/remote.hpp>
+#include <covey/core/hash.hpp>
 #include <covey/sched/blocking.hpp>
 #include <covey/sched/machine.hpp>
 #include <covey/task/schedule.hpp>
@@ -53,9 +55,11 @@ covey::task<void> refresh_daemon(covey::peer_id daemon) {
     }
 }
 
-covey::task<void> check_gateway(covey::member daemon, const app_version& version, failure_report& failure) {
+covey::task<void> check_gateway(covey::member daemon, const app_definition& app, failure_report& failure) {
+    const app_version& version = app.versions[0];
+    const bool is_exposed = app.gateway_on(daemon_id_of(daemon))->is_exposed();
     try {
-        co_await covey::remote(covey::on(daemon.id(), {.deadline = 10s}), check_app_gateway, version);
+        co_await covey::remote(covey::on(daemon.id(), {.deadline = 10s}), check_app_gateway, version, is_exposed);
     } catch (const covey::error&) {
         // A daemon that is lost reports its own faults when it returns.
     } catch (const std::exception&) {
@@ -70,7 +74,7 @@ covey::task<void> check_gateways(record_store& records, const app_definition& ap
     covey::scope calls;
     for (std::size_t i = 0; i < daemons.size(); ++i) {
         if (daemons[i].state() == covey::member_state::alive && app.gateway_on(daemon_id_of(daemons[i])) != nullptr)
-            calls.spawn(check_gateway(daemons[i], app.versions[0], failures[i]));
+            calls.spawn(check_gateway(daemons[i], app, failures[i]));
     }
     co_await calls.join();
     for (const failure_report& each : failures) {
@@ -118,72 +122,6 @@ covey::member member_of_gateway(const record_store& records, const gateway_addre
     return *found;
 }
 
-/// Gateways can be added and removed while one stays, and each keeps its address.
-std::vector<gateway_address> next_gateways(const std::optional<app_definition>& current, const app_request& request, daemon_id asked) {
-    std::vector<gateway_address> gateways = request.gateways;
-    if (gateways.empty() && !current) gateways.push_back({asked, {}, {}});
-    if (gateways.empty()) {
-        for (const gateway_address& each : current->gateways) gateways.push_back({each.daemon, {}, {}});
-    }
-    const auto refuse_move = [](const gateway_address& from) {
-        throw_failure(failure_code::conflict, "the app is at " + from.listen + " on " + from.machine,
-                      "to move it, use peerd app remove first");
-    };
-    bool keeps_one = false;
-    for (gateway_address& each : gateways) {
-        const gateway_address* const before = current ? current->gateway_on(each.daemon) : nullptr;
-        if (each.listen.empty()) each.listen = request.listen;
-        if (each.listen.empty()) each.listen = before != nullptr ? before->listen : current ? current->gateways[0].listen : "127.0.0.1:0";
-        if (before == nullptr) continue;
-        const bool takes_any_port = each.listen == before->listen.substr(0, before->listen.rfind(':')) + ":0";
-        if (each.listen != before->listen && !takes_any_port) refuse_move(*before);
-        each = *before;
-        keeps_one = true;
-    }
-    if (current && !keeps_one) refuse_move(current->gateways[0]);
-    return gateways;
-}
-
-void protect_open_ports(app_definition& app, const std::optional<app_definition>& current) {
-    for (const gateway_address& each : app.gateways) {
-        if (covey::endpoint::parse(each.listen).is_loopback()) continue;
-        if (!app.versions[0].has_token())
-            throw_failure(failure_code::insecure_bind, "other machines can reach " + each.listen,
-                          "add --secret COVEY_HTTP_TOKEN, or --allow-unauthenticated");
-        // A rollback would expose that build at a port for which nobody has allowed it.
-        if (current && current->gateway_on(each.daemon) == nullptr && !app.versions.back().has_token()) app.versions.pop_back();
-    }
-}
-
-app_definition next_definition(const std::optional<app_definition>& current, const app_request& request, daemon_id asked) {
-    app_definition app = current.value_or(app_definition());
-    if (!request.version) {
-        if (app.versions.size() < 2) throw_failure(failure_code::conflict, "the app has no previous build");
-        std::swap(app.versions[0], app.versions[1]);
-        return app;
-    }
-    app_version added = *request.version;
-    added.build.number = 1;
-    for (const app_version& each : app.versions) added.build.number = std::max(added.build.number, each.build.number + 1);
-    app.versions.insert(app.versions.begin(), added);
-    app.versions.resize(std::min<std::size_t>(app.versions.size(), 2));
-    app.gateways = next_gateways(current, request, asked);
-    check_app(app);
-    try {
-        check_route_key(added.options.route_by);
-    } catch (const std::runtime_error& e) {
-        throw_failure(failure_code::bad_argument, e.what());
-    }
-    check_gateway_settings(decode_settings(added.options.extras).gateway);
-    if (!request.allow_unauthenticated) protect_open_ports(app, current);
-    if (!app.is_local()) {
-        job_spec spec = replica_spec(std::string(app_job_prefix) + request.name + ":0", app, 0);
-        spec.id = request.name;
-        check_job_spec(spec);
-    }
-    return app;
-}
-
 covey::task<void> open_new_ports(record_store& records, const std::string& name, const app_entry& entry, app_definition& app) {
     for (gateway_address& each : app.gateways) {
         if (entry.current && entry.current->gateway_on(each.daemon) != nullptr) continue;
@@ -200,18 +138,28 @@ covey::task<void> open_new_ports(record_store& records, const std::string& name,
 
 std::string stored_form(const std::optional<app_definition>& app) { return app ? encode_app_definition(*app) : ""; }
 
+app_base base_of(const app_entry& entry) {
+    return {entry.current ? covey::fnv1a(stored_form(entry.current)) : 0, entry.next() != nullptr ? entry.rollout->id : 0};
+}
+
+/// A command replaces only a rollout that it has seen.
+void require_base(const app_entry& entry, const app_base& base) {
+    const app_base now = base_of(entry);
+    if (now.current != base.current || (now.rollout != 0 && now.rollout != base.rollout))
+        throw_failure(failure_code::conflict, "another command has changed the app meanwhile", "see peerd app list, and try again");
+}
+
 /// It replaces a rollout in progress. A write whose outcome is unknown, as after a change of leader, is read back and repeated.
 covey::task<void> record_rollout(record_store& records, const std::string& name, app_entry& entry, const app_rollout& rollout) {
     constexpr int max_attempts = 10;
-    const std::string base = stored_form(entry.current);
+    const app_base base = base_of(entry);
     for (int i = 0; i < max_attempts; ++i) {
         entry.rollout = rollout;
         const bool is_written = co_await write_app(records, name, entry);
         if (is_written) co_return;
         entry = co_await read_app(records, name);
         if ((entry.rollout && entry.rollout->id == rollout.id) || stored_form(entry.current) == stored_form(rollout.app)) co_return;
-        if (stored_form(entry.current) != base)
-            throw_failure(failure_code::conflict, "the app was changed meanwhile", "see peerd app list");
+        require_base(entry, base);
     }
     throw_failure(failure_code::timed_out, "the record store did not confirm the change", "see peerd app list");
 }
@@ -281,7 +229,39 @@ app_definition with_limits(const record_store& records, app_definition app, cons
     return app;
 }
 
+/// Reads what the current build's bundle says. Blocks.
+void add_contents(app_snapshot& snapshot, program_store& programs) {
+    auto& [build, options] = snapshot.version.value();
+    const std::optional<std::string> path = programs.peek(build.program);
+    const std::optional<bundle_manifest> manifest = path ? read_manifest(*path) : std::nullopt;
+    if (!path || !manifest) return;
+    const auto is_extra = [&argv = build.argv](const bundle_manifest::file& file) {
+        const auto names_it = [&file](const std::string& word) { return word.ends_with(file.path); };
+        return !file.blob.empty() && std::ranges::none_of(argv, names_it);
+    };
+    snapshot.has_files = std::ranges::any_of(manifest->files, is_extra);
+    snapshot.has_image = !manifest->layers.empty();
+    job_settings settings = decode_settings(options.extras);
+    if (!settings.replica.is_migrated) return;
+    const std::string text = covey::detail::images::read_text(*path, bundle_manifest::max_bytes);
+    for (const std::string& each : exclusions_in_manifest(std::string_view(text).substr(bundle_manifest::magic.size())))
+        settings.replica.excluded.emplace(settings.replica.excluded.size(), each);
+    options.extras = encode_settings(settings);
+}
+
 }  // namespace
+
+covey::task<void> check_new_token(record_store& records, const std::string& secret, const std::string& value) {
+    if (std::ranges::none_of(tokens_in(value), is_weak_token)) co_return;
+    const std::string prefix(apps_prefix);
+    const record_map stored = co_await records.list(prefix);
+    for (const auto& [name, entry] : decode_catalog(stored)) {
+        if (entry.current && entry.current->versions[0].secret_of_token() == secret &&
+            std::ranges::any_of(entry.current->gateways, &gateway_address::is_exposed))
+            throw_failure(failure_code::bad_argument, "an app has this secret as its token, and " + std::string(weak_token_cause),
+                          weak_token_remedy);
+    }
+}
 
 covey::task<void> refresh_daemons(record_store& records) {
     covey::scope calls;
@@ -291,10 +271,10 @@ covey::task<void> refresh_daemons(record_store& records) {
     co_await calls.join();
 }
 
-covey::task<void> check_app_gateway(covey::context& ctx, app_version version) {
+covey::task<void> check_app_gateway(covey::context& ctx, app_version version, bool is_exposed) {
     app_service& apps = for_daemon<app_service>(ctx);
     check_gateway_settings(decode_settings(version.options.extras).gateway);
-    co_await apps.check_credentials(version);
+    co_await apps.check_credentials(version, is_exposed);
 }
 
 covey::task<void> check_app_request(covey::context& ctx, app_request request) {
@@ -312,6 +292,7 @@ covey::task<app_definition> roll_app(covey::context& ctx, app_request request) {
     adopt_request(who, request);
     const std::string& name = request.name;
     app_entry entry = co_await read_app(records, name);
+    if (request.version) require_base(entry, request.base);
     app_rollout rollout{random_id(), {}, next_definition(entry.current, request, records.id())};
     if (!request.version && entry.next() != nullptr) {
         // It would pass over the build that serves now. Repeating an interrupted rollback does not.
@@ -408,38 +389,28 @@ app_details tell_app_details(covey::context& ctx, const std::string& name) {
     return details;
 }
 
-covey::task<std::optional<app_version>> tell_app_version(covey::context& ctx, std::string name) {
+covey::task<app_snapshot> tell_app_version(covey::context& ctx, std::string name) {
     const caller who = require_submitter(ctx);
-    record_store& records = state_service<record_store>();
+    auto& files = state_service<job_files>();
     name = who.own(name);
-    const app_entry entry = co_await read_app(records, name);
-    if (!entry.current) co_return std::nullopt;
-    app_version version = with_gateway_gpus(records, *entry.current);
+    const app_entry entry = co_await read_app(files.records(), name);
+    app_snapshot snapshot{base_of(entry), std::nullopt};
+    if (!entry.current) co_return snapshot;
+    app_version& version = snapshot.version.emplace(with_gateway_gpus(files.records(), *entry.current));
+    const std::vector<std::string> bundle(1, version.build.program);
+    if (decode_settings(version.options.extras).replica.is_migrated) co_await files.fetch(bundle);
+    const auto read = [&] { add_contents(snapshot, files.store()); };
+    co_await covey::blocking(read);
     show_version(who, version);
-    co_return version;
-}
-
-covey::task<std::vector<std::string>> tell_app_contents(covey::context& ctx, std::string name) {
-    const std::string stored = require_submitter(ctx).own(name);
-    const std::optional<app_version> version = co_await tell_app_version(ctx, std::move(name));
-    if (!version) co_return std::vector<std::string>();
-    const replica_host& replicas = state_service<app_service>().replicas();
-    const auto read = [&] {
-        std::vector<std::string> contents = replicas.contents_of(version->build);
-        for (const std::string& each : replicas.written_files(stored)) contents.push_back(std::string(replica_has_written) + each);
-        return contents;
-    };
-    co_return co_await covey::blocking(read);
+    co_return snapshot;
 }
 
 std::vector<std::string> tell_app_warnings(covey::context& ctx, const std::string& name) {
     const std::string stored = require_submitter(ctx).own(name);
     app_service& apps = state_service<app_service>();
     std::set<std::string> all = apps.replicas().warnings(stored);
-    for (const std::string& each : apps.prefix_warnings(stored)) all.insert(each);
+    for (const std::string& each : apps.response_warnings(stored)) all.insert(each);
     if (apps.lacks_token(stored)) all.insert(missing_token_warning);
-    if (apps.has_short_token(stored))
-        all.insert("the token is short, and could be guessed; use at least 16 random characters, as from `openssl rand -hex 24`");
     return {all.begin(), all.end()};
 }
 
@@ -455,5 +426,4 @@ template struct covey::expose<peerd::remove_app>;
 template struct covey::expose<peerd::list_app_definitions>;
 template struct covey::expose<peerd::tell_app_details>;
 template struct covey::expose<peerd::tell_app_version>;
-template struct covey::expose<peerd::tell_app_contents>;
 template struct covey::expose<peerd::tell_app_warnings>;

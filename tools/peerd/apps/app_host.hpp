@@ -38,12 +38,34 @@ struct app_details {
     std::vector<replica_status> replicas;
 };
 
+/// Identifies an app's record and its rollout in progress, each with 0 for none.
+struct app_base {
+    std::uint64_t current = 0;
+    std::uint64_t rollout = 0;
+};
+
+/// What a deployment starts from.
+struct app_snapshot {
+    app_base base;
+    std::optional<app_version> version;  ///< the current one in full. That of a local app says whether it sees GPUs
+    bool has_files = false;              ///< that its command does not name
+    bool has_image = false;              ///< or packages
+};
+
+enum class rollback_kind : std::uint8_t {
+    build,
+    with_settings,  ///< except those that decide who has access
+    undo,           ///< of the caller's own deployment: all settings, but a token stays
+};
+
 struct app_request {
     std::string name;
     std::string listen;                     ///< for gateways without an address; empty: keep it, or pick a loopback port
     std::vector<gateway_address> gateways;  ///< empty: keep them, or use the daemon that is asked
-    std::optional<app_version> version;     ///< nothing: exchange the current and the previous one
+    std::optional<app_version> version;     ///< nothing: roll back
     bool allow_unauthenticated = false;
+    app_base base{};  ///< from which `version` has its settings
+    rollback_kind rollback = rollback_kind::build;
 };
 
 /// The options of `peerd app scale`. One that is missing stays as it is.
@@ -54,10 +76,13 @@ struct app_limits {
 /// Has all daemons apply the latest records.
 covey::task<void> refresh_daemons(record_store& records);
 
+/// Throws if the value of that secret would give an app beyond loopback a weak token.
+covey::task<void> check_new_token(record_store& records, const std::string& secret, const std::string& value);
+
 /// Changes the current version, and keeps its replicas unless it stops being local.
 covey::task<app_definition> scale_app(covey::context& ctx, std::string name, app_limits limits);
 /// For daemons. Throws unless this one could be a gateway of the version.
-covey::task<void> check_app_gateway(covey::context& ctx, app_version version);
+covey::task<void> check_app_gateway(covey::context& ctx, app_version version, bool is_exposed);
 /// Records a rollout, and returns when the new version serves alone. The rollout continues if the caller or this daemon is lost.
 covey::task<app_definition> roll_app(covey::context& ctx, app_request request);
 /// Makes the checks of `roll_app`, and changes nothing.
@@ -68,10 +93,7 @@ covey::task<bool> remove_app(covey::context& ctx, std::string name);
 covey::task<std::map<std::string, app_definition>> list_app_definitions(covey::context& ctx);
 /// Ask a gateway. Queued replicas are missing; `list_jobs` has them.
 app_details tell_app_details(covey::context& ctx, const std::string& name);
-/// Returns the current version in full, if there is one. That of a local app says whether it sees GPUs.
-covey::task<std::optional<app_version>> tell_app_version(covey::context& ctx, std::string name);
-/// Returns `build_has_files` if the current build has files that its command does not name, and `build_has_image` for an image or packages.
-covey::task<std::vector<std::string>> tell_app_contents(covey::context& ctx, std::string name);
+covey::task<app_snapshot> tell_app_version(covey::context& ctx, std::string name);
 inline constexpr const char* missing_token_warning = "the gateway cannot read the app's token, so it refuses requests";
 /// Returns what is wrong with the app's token and replicas on this daemon.
 std::vector<std::string> tell_app_warnings(covey::context& ctx, const std::string& name);

@@ -5,7 +5,6 @@
 #include <peerd/common/failure.hpp>
 #include <peerd/jobs/job_service.hpp>
 #include <peerd/relay/forced_stops.hpp>
-#include <peerd/relay/prefix_checks.hpp>
 #include <peerd/relay/response_checks.hpp>
 
 #include <covey/call/expose.hpp>
@@ -251,22 +250,14 @@ app_details app_service::details(const std::string& name) const {
     return all;
 }
 
-std::vector<std::string> app_service::prefix_warnings(const std::string& name) const {
+std::vector<std::string> app_service::response_warnings(const std::string& name) const {
     const std::lock_guard lock(m_mutex);
-    const auto address_of = [this](const app_entry& entry) {
-        const gateway_address* const here = entry.current ? entry.current->gateway_on(m_records.id()) : nullptr;
-        return here != nullptr ? here->listen : std::string();
-    };
-    const std::string own = address_of(entry_of(name));
-    const auto shares_port = [&](const auto& other) { return other.first != name && address_of(other.second) == own; };
-    std::vector<std::string> all = relaying::prefix_warnings(name, std::ranges::any_of(m_catalog, shares_port));
     const app_entry& own_entry = entry_of(name);
-    if (!own_entry.current) return all;
+    if (!own_entry.current) return {};
     const app_version& version = own_entry.current->versions.front();
     const bool may_move = !own_entry.current->is_plain();
     const bool scales_down = version.options.min < version.options.max && (version.options.max > 1 || version.build.idle_s != 0);
-    for (const std::string& each : relaying::response_warnings(name, scales_down || may_move)) all.push_back(each);
-    return all;
+    return relaying::response_warnings(name, scales_down || may_move);
 }
 
 // ---- Control
@@ -369,14 +360,15 @@ covey::task<std::optional<record_map>> app_service::read_secrets(std::vector<app
     co_return std::nullopt;
 }
 
-covey::task<void> app_service::check_credentials(app_version version) {
+covey::task<void> app_service::check_credentials(app_version version, bool is_exposed) {
     const std::vector<app_version> versions(1, version);
     const std::optional<record_map> sealed = co_await read_secrets(versions);
     if (!sealed) throw_failure(failure_code::timed_out, "cannot read the secrets", "try again");
     gateway_credentials trial;
     const auto load = [&] { trial.refresh(versions, sealed, m_secrets); };
     co_await covey::blocking(load);
-    if (const std::string failure = trial.failure_of(version); !failure.empty()) throw_failure(failure_code::bad_argument, failure);
+    if (const std::string failure = trial.failure_of(version, is_exposed); !failure.empty())
+        throw_failure(failure_code::bad_argument, failure);
 }
 
 /// Blocks.
@@ -387,10 +379,7 @@ void app_service::adopt(app_catalog apps, const record_map& records, std::option
     std::unique_lock lock(m_mutex);
     for (const auto& [name, entry] : apps) {
         const std::optional<app_definition>& before = entry_of(name).current;
-        if (before && entry.current && before->version_id != entry.current->version_id) {
-            relaying::forget_prefix_warnings(name);
-            relaying::forget_response_warnings(name);
-        }
+        if (before && entry.current && before->version_id != entry.current->version_id) relaying::forget_response_warnings(name);
     }
     m_catalog = std::move(apps);
     m_credentials = std::move(credentials);

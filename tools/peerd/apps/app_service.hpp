@@ -44,22 +44,17 @@ public:
     replica_host& replicas() noexcept { return m_replicas; }
 
     /// Throws std::runtime_error unless this daemon can read the version's token and certificate.
-    covey::task<void> check_credentials(app_version version);
+    covey::task<void> check_credentials(app_version version, bool is_exposed);
     std::string reserve_port(const std::string& name, const std::string& listen);
     /// Returns what this daemon has heard, which is complete if it is a gateway of the app.
     app_details details(const std::string& name) const;
-    /// Returns true if this daemon accepts a short token for the app.
-    bool has_short_token(const std::string& name) const {
-        const std::lock_guard lock(m_mutex);
-        return entry_of(name).current && m_credentials.has_short_token(entry_of(name).current->versions[0]);
-    }
     bool lacks_token(const std::string& name) const {
         const std::lock_guard lock(m_mutex);
         const auto found = m_apps.find(name);
         return found != m_apps.end() && found->second.gateway.lacks_token();
     }
     /// Returns how the responses that this gateway has seen do not fit the app's --prefix.
-    std::vector<std::string> prefix_warnings(const std::string& name) const;
+    std::vector<std::string> response_warnings(const std::string& name) const;
     const access_files& access_logs() const noexcept { return m_access_files; }
 
     /// Has the scheduled replicas replaced on other daemons.

@@ -36,6 +36,11 @@ std::string read_pem_file(const std::string& path) {
 
 }  // namespace
 
+bool reads_requests(gateway_settings settings) {
+    settings.passes_token = settings.is_tcp = settings.is_mixed = false;
+    return settings != gateway_settings();
+}
+
 void check_gateway_settings(const gateway_settings& settings) {
     for (const std::string& each : settings.trusted_proxies) parse_ip_network(each);
 }
@@ -50,7 +55,8 @@ access_rules declared_rules(const app_version& version) {
     rules.origins = std::move(own.cors_origins);
     rules.needs_token = version.has_token();
     rules.public_paths = std::move(own.public_paths);
-    rules.has_own_login = own.has_own_login;
+    rules.is_tcp = own.is_tcp;
+    rules.is_mixed = own.is_mixed;
     for (const std::string& each : own.trusted_proxies) {
         try {
             rules.trusted_proxies.push_back(parse_ip_network(each));
@@ -122,23 +128,22 @@ void gateway_credentials::refresh(const std::vector<app_version>& versions, std:
     }
 }
 
-access_rules gateway_credentials::rules_of(const app_version& version) const {
+access_rules gateway_credentials::rules_of(const app_version& version, bool is_exposed) const {
     access_rules rules = declared_rules(version);
     if (const auto tokens = m_tokens.find(version.secret_of_token()); tokens != m_tokens.end()) rules.tokens = tokens->second.accepted;
+    if (is_exposed) std::erase_if(rules.tokens, is_weak_token);
     const auto found = m_certificates.find(certificate_sources(version).value_or(sources()));
     if (found != m_certificates.end()) rules.certificate = found->second.certificate;
     return rules;
 }
 
-bool gateway_credentials::has_short_token(const app_version& version) const {
-    return std::ranges::any_of(rules_of(version).tokens, [](const std::string& each) { return each.size() < min_safe_token_bytes; });
-}
-
-std::string gateway_credentials::failure_of(const app_version& version) const {
+std::string gateway_credentials::failure_of(const app_version& version, bool is_exposed) const {
     const auto found = m_certificates.find(certificate_sources(version).value_or(sources()));
     if (found != m_certificates.end() && !found->second.failure.empty()) return found->second.failure;
     const auto tokens = m_tokens.find(version.secret_of_token());
-    return tokens != m_tokens.end() ? tokens->second.failure : std::string();
+    if (tokens == m_tokens.end()) return {};
+    const bool is_weak = is_exposed && std::ranges::any_of(tokens->second.accepted, is_weak_token);
+    return is_weak ? weak_token_cause + ("; " + std::string(weak_token_remedy)) : tokens->second.failure;
 }
 
 }  // namespace peerd

@@ -16,10 +16,10 @@ public:
     /// Reads those of these versions again, and forgets others. `sealed`: nothing if the records cannot be read. Blocks.
     void refresh(const std::vector<app_version>& versions, std::optional<record_map> sealed, const secret_store& secrets);
 
-    access_rules rules_of(const app_version& version) const;
-    bool has_short_token(const app_version& version) const;
+    /// `is_exposed`: the gateway listens beyond loopback, where a weak token does not count.
+    access_rules rules_of(const app_version& version, bool is_exposed = false) const;
     /// Returns why its token or certificate is not up to date, or an empty text.
-    std::string failure_of(const app_version& version) const;
+    std::string failure_of(const app_version& version, bool is_exposed) const;
 
 private:
     using sources = std::pair<std::string, std::string>;  // of a certificate and its key
@@ -42,7 +42,13 @@ private:
     std::map<sources, loaded_certificate> m_certificates;
 };
 
-/// Throws std::runtime_error if this peerd was built without what they need.
+inline constexpr const char* weak_token_cause = "a token that other machines can try needs at least 16 characters";
+inline constexpr const char* weak_token_remedy = "make one with `openssl rand -hex 24`";
+inline bool is_weak_token(const std::string& token) noexcept { return token.size() < min_safe_token_bytes; }
+
+/// Returns true if one of these needs HTTP in clear.
+bool reads_requests(gateway_settings settings);
+/// Throws std::runtime_error if a gateway cannot apply them.
 void check_gateway_settings(const gateway_settings& settings);
 /// Returns the rules without tokens and certificate.
 access_rules declared_rules(const app_version& version);

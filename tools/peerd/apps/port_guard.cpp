@@ -1,190 +1,203 @@
 #include <peerd/apps/port_guard.hpp>
 
-#include <peerd/launch/process_table.hpp>
+#include <peerd/apps/replica_ports.hpp>
+#include <peerd/hosting/listeners.hpp>
+#include <peerd/launch/process_group.hpp>
+#include <peerd/relay/replica_keys.hpp>
 
+#include <covey/net/key.hpp>
+
+#include <array>
 #include <cerrno>
+#include <cstring>
 #include <fstream>
-#include <sstream>
-#include <system_error>
-#include <vector>
 
 #include <linux/filter.h>
 #include <linux/inet_diag.h>
 #include <linux/netlink.h>
+#include <linux/seccomp.h>
 #include <linux/sock_diag.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
-#include <sys/socket.h>
+#include <sys/ioctl.h>
+#include <sys/stat.h>
+#include <sys/syscall.h>
+#include <sys/uio.h>
 
 namespace peerd {
 
 namespace {
 
-using covey::detail::descriptor;
-
-constexpr unsigned max_guard_attempts = 3;
-
-bool is_at_loopback(const inet_diag_msg& socket) noexcept {
-    const auto& words = socket.id.idiag_src;
-    if (socket.idiag_family == AF_INET) return ntohl(words[0]) >> 24 == IN_LOOPBACKNET;
-    if (words[0] != 0 || words[1] != 0) return false;
-    return words[2] == 0 ? ntohl(words[3]) == 1 : ntohl(words[2]) == 0xFFFF && ntohl(words[3]) >> 24 == IN_LOOPBACKNET;
+/// Returns nothing for an address of another family than IPv4 and IPv6.
+std::optional<covey::endpoint> endpoint_in(const sockaddr_in6& address) {
+    covey::endpoint result = covey::endpoint::v4(0, 0, 0, 0, ntohs(address.sin6_port));
+    if (address.sin6_family == AF_INET6) std::memcpy(result.address.data(), &address.sin6_addr, sizeof(in6_addr));
+    if (address.sin6_family == AF_INET) std::memcpy(&result.address.at(12), &address.sin6_flowinfo, sizeof(in_addr));  // at that offset
+    return address.sin6_family == AF_INET || address.sin6_family == AF_INET6 ? std::optional(result) : std::nullopt;
 }
 
-/// Adds the inodes of the port's TCP sockets. That of a connection is 0 until it is accepted.
-void add_sockets(std::vector<std::uint32_t>& inodes, std::uint8_t family, std::uint16_t port, std::uint32_t states, bool with_loopback) {
-    const descriptor kernel(socket(AF_NETLINK, SOCK_DGRAM | SOCK_CLOEXEC, NETLINK_SOCK_DIAG));
-    struct {
-        nlmsghdr head;
-        inet_diag_req_v2 body;
-    } request{};
-    request.head = {sizeof request, SOCK_DIAG_BY_FAMILY, NLM_F_REQUEST | NLM_F_DUMP, 0, 0};
-    request.body.sdiag_family = family;
-    request.body.sdiag_protocol = IPPROTO_TCP;
-    request.body.idiag_states = states;
-    request.body.id.idiag_sport = htons(port);
-    if (kernel.get() < 0 || send(kernel.get(), &request, sizeof request, 0) < 0) throw std::system_error(errno, std::generic_category());
-    alignas(nlmsghdr) std::array<char, 8192> reply{};
-    for (;;) {
-        const ssize_t size = recv(kernel.get(), reply.data(), reply.size(), 0);
-        if (size < 0 && errno == EINTR) continue;
-        if (size <= 0) throw std::system_error(errno, std::generic_category());
-        for (const char* at = reply.data(); at < reply.data() + size;) {
-            const auto& head = *reinterpret_cast<const nlmsghdr*>(at);
-            if (head.nlmsg_type == NLMSG_DONE || head.nlmsg_type == NLMSG_ERROR) {
-                if (const int error = *reinterpret_cast<const int*>(at + sizeof head); error < 0)
-                    throw std::system_error(-error, std::generic_category());
-                return;
-            }
-            const auto& found = *reinterpret_cast<const inet_diag_msg*>(at + sizeof head);
-            if (found.id.idiag_sport == htons(port) && (with_loopback || !is_at_loopback(found))) inodes.push_back(found.idiag_inode);
-            at += NLMSG_ALIGN(head.nlmsg_len);
-        }
+/// Returns a copy of a thread's descriptor, or none with errno set.
+descriptor copy_from_thread(std::uint32_t thread, std::uint64_t number) {
+    std::ifstream status("/proc/" + std::to_string(thread) + "/status");
+    pid_t process = 0;
+    for (std::string line; process == 0 && std::getline(status, line);) {
+        if (line.starts_with("Tgid:")) process = static_cast<pid_t>(std::strtol(line.c_str() + line.find(':') + 1, nullptr, 10));
     }
+    const descriptor owner = open_pidfd(process);
+    return descriptor(owner ? static_cast<int>(syscall(SYS_pidfd_getfd, owner.get(), number, 0)) : -1);
 }
 
-std::vector<std::uint32_t> exposed_sockets(std::uint16_t port, std::uint32_t states) {
-    std::vector<std::uint32_t> inodes;
-    add_sockets(inodes, AF_INET, port, states, false);
-    add_sockets(inodes, AF_INET6, port, states, false);
-    return inodes;
-}
-
-std::vector<int> own_descendants() {
-    std::multimap<int, int> children;
-    for_each_numbered("/proc", [&children](int, const char* name, int pid) {
-        std::string line, state;
-        int parent = 0;
-        std::getline(std::ifstream(std::string("/proc/") + name + "/stat"), line);
-        std::istringstream(line.substr(line.rfind(')') + 1)) >> state >> parent;
-        children.emplace(parent, pid);
-    });
-    std::vector<int> found{getpid()};
-    for (std::size_t i = 0; i < found.size(); ++i) {
-        while (const auto child = children.extract(found[i])) found.push_back(child.mapped());
-    }
-    return {found.rbegin(), found.rend() - 1};
-}
-
-/// Returns a copy of a descendant's descriptor for that socket. Throws std::system_error.
-descriptor copy_socket(const std::vector<int>& processes, std::uint32_t inode) {
-    const std::string wanted = "socket:[" + std::to_string(inode) + "]";
-    const auto is_wanted = [&wanted](int folder, const char* name) {
-        std::array<char, 32> target{};
-        return readlinkat(folder, name, target.data(), target.size() - 1) > 0 && wanted == target.data();
-    };
-    int error = ESRCH;
-    for (const int pid : processes) {
-        int number = -1;
-        for_each_numbered(("/proc/" + std::to_string(pid) + "/fd").c_str(),
-                          [&](int folder, const char* name, int each) { number = number < 0 && is_wanted(folder, name) ? each : number; });
-        if (number < 0) continue;
-        const descriptor process(static_cast<int>(syscall(SYS_pidfd_open, pid, 0)));
-        descriptor copy(process.get() < 0 ? -1 : static_cast<int>(syscall(SYS_pidfd_getfd, process.get(), number, 0)));
-        if (copy.get() < 0) error = errno;
-        // The number may have been used again.
-        if (copy.get() >= 0 && is_wanted(AT_FDCWD, ("/proc/self/fd/" + std::to_string(copy.get())).c_str())) return copy;
-    }
-    throw std::system_error(error, std::generic_category());
-}
-
-/// A filter drops the packets that are not for 127.0.0.1 or ::1. Kernels that reserve filters for root still let a socket be bound to
-/// the loopback device. Throws std::system_error.
-void limit_to_loopback(const descriptor& listener) {
+/// A filter drops each packet whose source is not its destination, which only this host can send. Kernels that reserve filters for root
+/// still let a socket be bound to the loopback device.
+bool limit_to_this_host(const descriptor& listener) {
     constexpr auto ip_header = static_cast<std::uint32_t>(SKF_NET_OFF);
-    constexpr std::uint16_t load_word = BPF_LD | BPF_W | BPF_ABS, if_equal = BPF_JMP | BPF_JEQ | BPF_K;
-    std::array<sock_filter, 15> code{{{BPF_LD | BPF_B | BPF_ABS, 0, 0, ip_header},
-                                      {BPF_ALU | BPF_RSH | BPF_K, 0, 0, 4},
-                                      {if_equal, 0, 2, 4},  // the version of IP
-                                      {load_word, 0, 0, ip_header + 16},
-                                      {if_equal, 8, 9, INADDR_LOOPBACK},
-                                      {load_word, 0, 0, ip_header + 24},
-                                      {if_equal, 0, 7, 0},
-                                      {load_word, 0, 0, ip_header + 28},
-                                      {if_equal, 0, 5, 0},
-                                      {load_word, 0, 0, ip_header + 32},
-                                      {if_equal, 0, 3, 0},
-                                      {load_word, 0, 0, ip_header + 36},
-                                      {if_equal, 0, 1, 1},
-                                      {BPF_RET | BPF_K, 0, 0, UINT32_MAX},
-                                      {BPF_RET | BPF_K, 0, 0, 0}}};
-    const sock_fprog filter{static_cast<unsigned short>(code.size()), code.data()};
-    if (setsockopt(listener.get(), SOL_SOCKET, SO_ATTACH_FILTER, &filter, sizeof filter) != 0 &&
-        setsockopt(listener.get(), SOL_SOCKET, SO_BINDTODEVICE, "lo", 2) != 0)
-        throw std::system_error(errno, std::generic_category());
-}
-
-/// Returns true if there were connections from outside.
-bool end_intruders(std::uint16_t port) {
-    const std::vector<std::uint32_t> inodes = exposed_sockets(port, (1U << TCP_ESTABLISHED) | (1U << TCP_CLOSE_WAIT));
-    const std::vector<int> processes = inodes.empty() ? std::vector<int>() : own_descendants();
-    for (const std::uint32_t each : inodes) {
-        try {
-            if (each != 0) shutdown(copy_socket(processes, each).get(), SHUT_RDWR);
-        } catch (const std::system_error&) {
-            // It has been closed, or the next check finds it again.
+    constexpr std::uint8_t steps_of_word = 5, ipv4_steps = steps_of_word + 1;
+    std::vector<sock_filter> code{
+        {BPF_LD | BPF_B | BPF_ABS, 0, 0, ip_header}, {BPF_ALU | BPF_RSH | BPF_K, 0, 0, 4}, {BPF_JMP | BPF_JEQ | BPF_K, 0, ipv4_steps, 4}};
+    const auto accept_if_equal = [&code](std::uint32_t source, std::uint32_t bytes) {
+        for (std::uint32_t at = ip_header + source; at < ip_header + source + bytes; at += 4) {
+            code.insert(code.end(), {{BPF_LD | BPF_W | BPF_ABS, 0, 0, at},
+                                     {BPF_MISC | BPF_TAX, 0, 0, 0},
+                                     {BPF_LD | BPF_W | BPF_ABS, 0, 0, at + bytes},
+                                     {BPF_JMP | BPF_JEQ | BPF_X, 1, 0, 0},
+                                     {BPF_RET | BPF_K, 0, 0, 0}});
         }
-    }
-    return !inodes.empty();
+        code.push_back({BPF_RET | BPF_K, 0, 0, UINT32_MAX});
+    };
+    accept_if_equal(12, sizeof(in_addr));
+    accept_if_equal(8, sizeof(in6_addr));
+    const sock_fprog filter{static_cast<unsigned short>(code.size()), code.data()};
+    return setsockopt(listener.get(), SOL_SOCKET, SO_ATTACH_FILTER, &filter, sizeof filter) == 0 ||
+           setsockopt(listener.get(), SOL_SOCKET, SO_BINDTODEVICE, "lo", 2) == 0;
 }
 
 }  // namespace
 
-bool may_have_listener(std::uint16_t port) try {
-    std::vector<std::uint32_t> inodes;
-    add_sockets(inodes, AF_INET, port, 1U << TCP_LISTEN, true);
-    if (inodes.empty()) add_sockets(inodes, AF_INET6, port, 1U << TCP_LISTEN, true);
-    return !inodes.empty();
-} catch (const std::system_error&) {
-    return true;
+bool may_have_listener(std::uint16_t port) {
+    const auto has_none = [port](int family) {
+        const descriptor kernel(socket(AF_NETLINK, SOCK_DGRAM | SOCK_CLOEXEC, NETLINK_SOCK_DIAG));
+        struct {
+            nlmsghdr head;
+            inet_diag_req_v2 body;
+        } message{};
+        message.head = {sizeof message, SOCK_DIAG_BY_FAMILY, NLM_F_REQUEST | NLM_F_DUMP, 0, 0};
+        message.body.sdiag_family = static_cast<std::uint8_t>(family);
+        message.body.sdiag_protocol = IPPROTO_TCP;
+        message.body.idiag_states = 1U << TCP_LISTEN;
+        message.body.id.idiag_sport = htons(port);
+        return send(kernel.get(), &message, sizeof message, 0) > 0 && recv(kernel.get(), &message, sizeof message, 0) > 0 &&
+               message.head.nlmsg_type == NLMSG_DONE;
+    };
+    return !has_none(AF_INET) || !has_none(AF_INET6);
 }
 
-std::string port_guard::check(std::uint16_t port) try {
+port_guard::port_guard(setup how, covey::event& failed)
+    : m_setup(how), m_failed(failed), m_key(covey::net::cluster_key::generate().to_text()), m_thread([this] { run(); }) {}
+
+port_guard::~port_guard() {
+    shutdown(m_ends.first.get(), SHUT_RDWR);
+    m_thread.join();
+    remove_replica_key(m_key);
+}
+
+std::string port_guard::failure() const {
     const std::lock_guard lock(m_mutex);
-    std::map<std::uint32_t, listener> current;
-    std::string failure;
-    for (const std::uint32_t inode : exposed_sockets(port, 1U << TCP_LISTEN)) {
-        listener& each = current[inode] = m_listeners[inode];
-        try {
-            if (each.attempts < max_guard_attempts) {
-                ++each.attempts;
-                limit_to_loopback(copy_socket(own_descendants(), inode));
-                each = {max_guard_attempts, {}};
-                m_may_have_intruders = true;
-            }
-        } catch (const std::system_error& e) {
-            each.failure = e.code().message();
+    return m_failure;
+}
+
+void port_guard::run() {
+    constexpr int max_pause_ms = 250;
+    std::vector<descriptor> listeners;  // of seccomp
+    for (int pause_ms = -1;;) {
+        std::vector<pollfd> files{{m_ends.first.get(), POLLIN, 0}};
+        for (const descriptor& each : listeners) files.push_back({each.get(), POLLIN, 0});
+        const bool has_event = poll(files.data(), files.size(), pause_ms) > 0;
+        if ((files[0].revents & POLLHUP) != 0) return;
+        std::unique_lock lock(m_mutex);
+        for (std::size_t i = 1; i < files.size(); ++i) {
+            if ((files[i].revents & POLLIN) != 0) answer(listeners[i - 1]);
+            if ((files[i].revents & POLLHUP) != 0) listeners[i - 1].reset();
         }
-        if (failure.empty()) failure = each.failure;
+        if (files[0].revents != 0) listeners.push_back(take_process());
+        std::erase_if(listeners, [](const descriptor& each) { return !each; });
+        pause_ms = m_obstacle.empty() ? -1 : has_event ? 1 : std::min(2 * pause_ms, max_pause_ms);
+        lock.unlock();
+        look();
     }
-    m_listeners = std::move(current);
-    if (m_may_have_intruders) m_may_have_intruders = end_intruders(port);
-    if (failure.empty()) return {};
-    return "the program listens beyond loopback, and its daemon cannot limit that (" + failure +
-           "), so other machines can reach it without " + m_bypassed + "; let it listen at 127.0.0.1";
-} catch (const std::system_error& e) {
-    return "its daemon cannot see where the program listens (" + e.code().message() +
-           "); unless that is 127.0.0.1, other machines can reach it without " + m_bypassed;
+}
+
+descriptor port_guard::take_process() {
+    std::optional<std::pair<std::string, descriptor>> message = receive_with_file(m_ends.first);
+    if (!message) return descriptor();
+    m_leaders.push_back(static_cast<pid_t>(std::strtol(message->first.c_str(), nullptr, 10)));
+    if (!message->second) m_obstacle = "it needs the seccomp notifications of Linux 5.7";
+    return std::move(message->second);
+}
+
+void port_guard::answer(const descriptor& calls) {
+    seccomp_notif call{};
+    if (ioctl(calls.get(), SECCOMP_IOCTL_NOTIF_RECV, &call) != 0) return;  // a signal has interrupted it
+    seccomp_notif_resp reply{call.id, 0, 0, SECCOMP_USER_NOTIF_FLAG_CONTINUE};
+    const descriptor socket = copy_from_thread(call.pid, call.data.args[0]);
+    if (call.data.nr != SYS_listen) {
+        if (socket) sign_own_connection(socket, call);
+    } else if (!socket) {
+        m_obstacle = "it may not copy the program's descriptors";
+    } else if (!restrict_listener(socket)) {
+        reply = {call.id, 0, -EACCES, 0};
+    }
+    ioctl(calls.get(), SECCOMP_IOCTL_NOTIF_SEND, &reply);
+}
+
+bool port_guard::must_limit(const covey::endpoint& address) const {
+    if (address.is_loopback()) return false;
+    return address.port == m_setup.port || !m_setup.has_workers || !is_automatic_port(address.port);
+}
+
+bool port_guard::restrict_listener(const descriptor& socket) {
+    sockaddr_in6 bound{};
+    socklen_t size = sizeof bound;
+    getsockname(socket.get(), reinterpret_cast<sockaddr*>(&bound), &size);
+    const std::optional<covey::endpoint> address = endpoint_in(bound);
+    struct stat info{};
+    if (!address || fstat(socket.get(), &info) != 0) return true;
+    m_harmless.insert("socket:[" + std::to_string(info.st_ino) + "]");
+    // A mesh has its own key.
+    const bool may_be_mesh = address->port != m_setup.port && is_automatic_port(address->port) && !must_limit(*address);
+    if (m_setup.excludes_users && !may_be_mesh && set_tcp_key(socket.get(), m_key)) add_replica_key(address->port, m_key);
+    if (!must_limit(*address) || limit_to_this_host(socket) || (m_setup.is_open && address->port == m_setup.port)) return true;
+    m_obstacle = "the kernel refuses a filter for its socket";
+    fail_at(*address);
+    return false;
+}
+
+/// A program may call itself, as a proxy in front of its workers does.
+void port_guard::sign_own_connection(const descriptor& connecting, const seccomp_notif& call) const {
+    sockaddr_in6 to{};
+    const iovec own{&to, std::min<std::size_t>(sizeof to, call.data.args[2])};
+    const iovec theirs{reinterpret_cast<void*>(call.data.args[1]), own.iov_len};  // NOLINT(performance-no-int-to-ptr): of that process
+    if (process_vm_readv(static_cast<pid_t>(call.pid), &own, 1, &theirs, 1, 0) < 0 || !endpoint_in(to)) return;
+    if (replica_key_of(ntohs(std::exchange(to.sin6_port, 0))) != m_key) return;
+    const descriptor trial(socket(to.sin6_family, SOCK_DGRAM | SOCK_CLOEXEC, 0));
+    const bool is_this_host = bind(trial.get(), reinterpret_cast<const sockaddr*>(&to), sizeof to) == 0;
+    if (is_this_host) set_tcp_key(connecting.get(), m_key);
+}
+
+void port_guard::look() {
+    const std::lock_guard lock(m_mutex);
+    if (m_obstacle.empty()) return;
+    std::optional<std::set<std::string>> own;
+    for (const tcp_listener& each : read_tcp_listeners()) {
+        if (!must_limit(each.address) || !m_harmless.insert(each.link).second) continue;
+        if (!own) own = sockets_of_groups(m_leaders);
+        if (each.address.port == m_setup.port ? !m_setup.is_open : own->contains(each.link)) fail_at(each.address);
+    }
+}
+
+void port_guard::fail_at(const covey::endpoint& address) {
+    m_failure = "the program listens at " + to_string(address) + ", where its daemon cannot keep other machines away (" + m_obstacle +
+                "); let it listen at 127.0.0.1";
+    m_failed.set();
 }
 
 }  // namespace peerd

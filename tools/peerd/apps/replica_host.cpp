@@ -1,9 +1,11 @@
 #include <peerd/apps/replica_host.hpp>
 
+#include <peerd/apps/gateway_credentials.hpp>
 #include <peerd/apps/idle_stops.hpp>
 #include <peerd/apps/replica_ports.hpp>
-#include <peerd/bundles/exclusions.hpp>
 #include <peerd/bundles/workspace.hpp>
+#include <peerd/common/services.hpp>
+#include <peerd/hosting/confinement.hpp>
 #include <peerd/jobs/volume_mounts.hpp>
 #include <peerd/jobs/volume_queue.hpp>
 #include <peerd/relay/forced_stops.hpp>
@@ -21,11 +23,13 @@ namespace {
 
 using namespace std::chrono_literals;
 
-constexpr std::chrono::milliseconds surplus_drain_timeout = 1h;
+constexpr std::chrono::milliseconds long_drain_timeout = 1h;  // unless a successor waits
 constexpr std::chrono::milliseconds unasked_silence_timeout = 10min;
 constexpr auto stream_drain_timeout = 10s;  // while the requests of all others wait
 constexpr auto failure_report_time = 10s;
 constexpr auto min_suspension = 4s;  // longer than a commit of its volumes pauses a replica
+constexpr const char* read_only_advice =
+    "a replica's folder is read-only; write to a --volume or to $TMPDIR, or deploy with --disposable-files if the files may be lost";
 
 void fill_in_port(std::vector<std::string>& texts, const std::string& port) {
     constexpr std::string_view placeholder = "{port}";
@@ -49,11 +53,33 @@ std::string with_last_errors(const std::string& cause, std::string errors) {
     return cause + (errors.find('\n') == std::string::npos ? ": " : "; its error output ends with: ...") + errors;
 }
 
+/// It only decides whether advice is added to a program's own error.
+bool mentions_failed_write(std::string_view errors) {
+    const auto words = {"ead-only", "readonly", "ermission denied", "unable to open database"};
+    return std::ranges::any_of(words, [errors](const char* each) { return errors.find(each) != errors.npos; });
+}
+
+/// Sets the variables with the app's token, or removes them. Returns the token that the program gets.
+std::string give_token(const job_spec& spec, launch_options& launch) {
+    const auto value_of = [&](const std::string& name) {
+        return value_in(launch.variables, name).value_or(value_in(spec.environment, name).value_or(""));
+    };
+    const std::string variable = spec.settings.gateway.token_secret.value_or(token_secret);
+    const std::vector<std::string> tokens = tokens_in(value_of(variable));
+    if (spec.settings.replica.hides_token) launch.variables.push_back(variable);
+    if (spec.settings.replica.hides_token || tokens.empty()) return {};
+    launch.variables.push_back(token_secret + ("=" + tokens[0]));
+    for (const char* const name : {"LLAMA_API_KEY", "VLLM_API_KEY"}) {
+        if (value_of(name).empty()) launch.variables.push_back(name + ("=" + tokens[0]));
+    }
+    return tokens[0];
+}
+
 /// Returns true if the app's only machine serves it to anyone at all addresses, so that a replica's own port adds nothing.
 bool is_open_to_all(const app_definition& app) {
     const app_version& version = app.versions.at(0);
     return app.is_plain() && !version.has_token() && covey::endpoint::parse(app.gateways[0].listen).is_unspecified() &&
-           decode_settings(version.options.extras).gateway == gateway_settings();
+           !reads_requests(decode_settings(version.options.extras).gateway);
 }
 
 }  // namespace
@@ -81,7 +107,9 @@ job_spec replica_spec(std::string id, const app_definition& app, std::uint64_t r
     if (need_only_listen || !options.health.empty()) own.health_path = options.health == no_health_check ? "" : options.health;
     own.is_watched = own.health_timeout_s || options.health_timeout_s != replica_options().health_timeout_s;
     own.waits_for_loading = options.health.empty();
-    own.needs_protocol = app.versions.front().has_token() || !options.route_by.empty() || spec.settings.gateway != gateway_settings();
+    own.hides_token = app.versions.front().has_token() && !spec.settings.gateway.passes_token;
+    own.is_read_only = !own.has_disposable_files;
+    own.excluded.clear();
     own.version = app.version_id;
     own.build = build.number;
     own.rollout = rollout;
@@ -105,8 +133,7 @@ std::shared_ptr<replica_host::replica> replica_host::replica_for(const job_spec&
     std::shared_ptr<replica>& each = m_replicas[{spec.id, token}];
     if (each != nullptr && each->report.state != replica_state::ended) return each;
     each = std::make_shared<replica>();
-    replica_settings own = spec.settings.replica;
-    own.needs_protocol |= !find_token_secret(spec.settings.secrets).empty();  // a stored replica may lack the flag
+    const replica_settings& own = spec.settings.replica;
     each->report.id = spec.id;
     each->report.token = token;
     each->report.version = own.version.value_or(0);
@@ -118,14 +145,12 @@ std::shared_ptr<replica_host::replica> replica_host::replica_for(const job_spec&
     each->ready_limit = std::chrono::seconds(own.ready_limit_s.value_or(0));
     each->health_timeout = std::chrono::seconds(own.health_timeout_s.value_or(0));
     each->drain_timeout = std::chrono::seconds(own.drain_timeout_s.value_or(default_replica_drain_s));
-    each->needs_http = spec.settings.gateway != gateway_settings();
-    const gateway_settings& gateway = spec.settings.gateway;
-    each->health = replica_health(own, gateway);
+    each->has_drain_timeout = own.drain_timeout_s.has_value();
+    each->is_read_only = own.is_read_only;
+    each->health = replica_health(own, spec.settings.gateway);
     each->has_sessions = own.has_sessions;
     each->may_linger = !own.is_sole;
     each->cuts_streams = writes_volumes(spec.settings) && !own.drain_timeout_s;
-    const bool has_token = !find_token_secret(spec.settings.secrets, gateway.token_secret.value_or(token_secret)).empty();
-    if (!own.is_open) each->guard = std::make_unique<port_guard>(has_token);
     return each;
 }
 
@@ -145,13 +170,17 @@ void replica_host::add_port(const job_spec& spec, job_order& order, launch_optio
             launch.variables.push_back(kept + ("=" + value_in(order.environment, kept).value_or("")));
         launch.variables.insert(launch.variables.end(), given.begin(), given.end());
     }
+    if (spec.peers == 1 && !launch.is_standalone)
+        launch.variables.insert(launch.variables.end(), {"COVEY_BIND=127.0.0.1:0", "COVEY_ADVERTISE"});  // no worker must reach its mesh
     // Replicas reuse their ids, so they have no journal.
     launch.variables.insert(launch.variables.end(), {"COVEY_JOB_ID", "COVEY_JOB_TOKEN", "PORT=" + port});
 }
 
 covey::task<void> replica_host::add_files(const job_spec& spec, launch_options& launch) {
+    const replica_settings& own = spec.settings.replica;
     std::shared_ptr<replica> each;
     const auto open = [&] {
+        if (own.is_read_only && own.rollout.value_or(0) != 0 && launch.has_main) launch.log(read_only_advice);
         std::unique_lock lock(m_mutex);
         each = replica_for(spec, launch.token, launch.has_main);
         if (launch.folder) return;  // a replica with volumes has its workspace already
@@ -164,49 +193,22 @@ covey::task<void> replica_host::add_files(const job_spec& spec, launch_options& 
         if (each->report.is_local) m_workspaces[key] = launch.folder;
     };
     co_await covey::blocking(open);
-    const auto value_of = [&](const std::string& name) {
-        return value_in(launch.variables, name).value_or(value_in(spec.environment, name).value_or(""));
-    };
-    if (const std::optional<std::string>& own = spec.settings.gateway.token_secret) {
-        const std::vector<std::string> tokens = tokens_in(value_of(*own));
-        if (!tokens.empty()) launch.variables.push_back(token_secret + ("=" + tokens[0]));
+    if (own.is_read_only) {
+        launch.read_only_except.emplace();
+        for (const auto& [path, name] : spec.settings.volumes) launch.read_only_except->push_back(path);
     }
-    const std::string token = spec.settings.gateway.has_own_login ? std::string() : value_of(token_secret);
-    // llama.cpp and vLLM would otherwise serve anyone.
-    for (const char* const name : {"LLAMA_API_KEY", "VLLM_API_KEY"}) {
-        if (!token.empty() && value_of(name).empty()) launch.variables.push_back(name + ("=" + token));
-    }
-    std::uint16_t port = 0;
+    const bool has_token = !find_token_secret(spec.settings.secrets, spec.settings.gateway.token_secret.value_or(token_secret)).empty();
+    port_guard::setup guarded{0, own.is_open, spec.peers > 1, has_token && find_service<job_confinement>() != nullptr};
     {
         const std::lock_guard lock(m_mutex);
-        each->health.check().token = token;
-        port = each->health.check().port;
-        each->folder = launch.folder;
+        each->health.check().token = give_token(spec, launch);
+        guarded.port = each->health.check().port;
+        each->guard = std::make_shared<port_guard>(guarded, m_changed);
+        launch.restricted = each->guard->restriction();
+        launch.resources.push_back(each->guard);
     }
     if (launch.has_main) m_tasks.spawn(keep_checking(each));
-    if (launch.has_main) m_tasks.spawn(watch_listener(each, port));
-    if (launch.has_main && each->guard) m_tasks.spawn(keep_guarding(each, port));
-}
-
-covey::task<void> replica_host::guard_port(std::shared_ptr<replica> each, std::uint16_t port) {
-    const auto check = [&] { return each->guard->check(port); };
-    std::string exposure = co_await covey::blocking(check);
-    const std::lock_guard lock(m_mutex);
-    each->exposure = std::move(exposure);
-}
-
-/// A program may listen again later, as when it replaces a worker.
-covey::task<void> replica_host::keep_guarding(std::shared_ptr<replica> each, std::uint16_t port) {
-    for (;;) {
-        time pause{};
-        {
-            const std::lock_guard lock(m_mutex);
-            if (each->report.state == replica_state::ended) co_return;
-            pause = each->report.state == replica_state::starting ? 10ms : 250ms;
-        }
-        co_await covey::schedule_after(pause);
-        co_await guard_port(each, port);
-    }
+    if (launch.has_main) m_tasks.spawn(watch_listener(each, guarded.port));
 }
 
 void replica_host::keep_workspaces(const std::set<std::pair<std::string, std::uint64_t>>& versions) {
@@ -223,9 +225,11 @@ covey::task<void> replica_host::keep_checking(std::shared_ptr<replica> each) {
     for (const time began = steady_ms();;) {
         health_check check;
         time pause{};
+        std::shared_ptr<port_guard> guard;
         {
             const std::lock_guard lock(m_mutex);
             check = each->health.check();
+            if (!each->report.was_ready) guard = each->guard;
             pause = each->report.was_ready ? each->health.period().value_or(1s) : std::clamp<time>((steady_ms() - began) / 25, 2ms, 250ms);
         }
         co_await covey::schedule_after(pause);
@@ -234,7 +238,8 @@ covey::task<void> replica_host::keep_checking(std::shared_ptr<replica> each) {
             each->checked_since = steady_ms();
         }
         health_result found = co_await m_relay.probe(check);
-        if (each->guard && found.has_connected) co_await guard_port(each, check.port);
+        const auto look = [&guard] { guard->look(); };
+        if (guard && found.has_connected) co_await covey::blocking(look);
         if (!note_check(*each, std::move(found))) co_return;
     }
 }
@@ -264,14 +269,10 @@ covey::task<void> replica_host::watch_listener(std::shared_ptr<replica> each, st
 bool replica_host::note_check(replica& each, health_result found) {
     const std::lock_guard lock(m_mutex);
     each.checked_since = time::max();
-    if (each.report.state >= replica_state::stopping) return false;
+    if (each.report.state >= replica_state::stopping || !each.guard->failure().empty()) return false;
     const replica_health::verdict verdict = each.health.judge(std::move(found));
-    if (each.needs_http && each.health.is_opaque()) {
-        m_changed.set();
-        return false;
-    }
+    each.wrong_since = verdict == replica_health::verdict::wrong ? each.wrong_since.value_or(steady_ms()) : std::optional<time>();
     if (verdict == replica_health::verdict::healthy && !each.lacks_mesh) {
-        each.doubt = each.health.doubt();
         enter(each, replica_state::ready);
     } else if (each.report.was_ready && verdict == replica_health::verdict::unhealthy && each.health.period()) {
         enter(each, replica_state::unhealthy);
@@ -321,9 +322,11 @@ void replica_host::enter(replica& each, replica_state state) {
 std::string replica_host::check_deadline(replica& each, time now) {
     const replica_health& health = each.health;
     const std::string complaint = health.last().complaint + (health.has_own_path() ? "" : " (--health changes this check)");
-    if (each.needs_http && health.is_opaque()) {
-        return "the program speaks TLS or another protocol than HTTP, so --tls-cert, --public, --host, --prefix and --model cannot "
-               "apply, nor the gateway's other options; let it speak HTTP in clear";
+    if (each.wrong_since && now - *each.wrong_since >= each.ready_limit / 10) {
+        const char* const remedy = health.last().status == 0 ? "; if it speaks TLS or another protocol than HTTP, deploy it with --tcp"
+                                   : health.has_own_path()   ? "; give --health a path that answers 2xx"
+                                                             : " (--health changes this check)";
+        return "the program does not answer properly: " + health.last().complaint + remedy;
     }
     if (each.report.was_ready) {
         if (each.closed_since && now - *each.closed_since >= each.ready_limit)
@@ -341,16 +344,11 @@ std::string replica_host::check_deadline(replica& each, time now) {
     if (now < each.deadline) return {};
     if (each.lacks_mesh)
         return "the program started no peer within --ready-limit; -n is for covey programs, and --min gives replicas of any other";
-    if (health.asks_root()) {
-        enter(each, replica_state::ready);
-        return {};
-    }
     // A refusal is immediate, so the first check that has connected may still be waiting for its answer.
     if (!health.last().has_connected && each.checked_since < each.deadline) return {};
     if (!health.last().has_connected || health.last().complaint.empty())
         return "the program did not listen within --ready-limit; it must listen at 127.0.0.1 on the port given by {port} or $PORT";
     if (!health.is_advisory()) return "the program did not pass its health check within --ready-limit; " + complaint;
-    each.doubt = health.last().complaint;
     enter(each, replica_state::ready);
     return {};
 }
@@ -375,8 +373,12 @@ void replica_host::follow(const std::shared_ptr<replica>& followed, const replic
     if (std::exchange(report.pid, attempt.main_pid) != attempt.main_pid && report.state == replica_state::starting)
         each.deadline = now + each.ready_limit;
     each.lacks_mesh = each.lacks_mesh && attempt.report.main_address.empty();
-    std::string cause;
-    if (report.state < replica_state::stopping) {
+    each.has_failed_write = each.has_failed_write || (each.is_read_only && mentions_failed_write(attempt.last_errors));
+    std::string cause = each.guard ? each.guard->failure() : std::string();
+    if (!cause.empty() && report.state < replica_state::stopping) {
+        report.failure = cause;
+        enter(each, replica_state::stopping);
+    } else if (report.state < replica_state::stopping) {
         // The scheduler moves a replica that a daemon has lost or refused.
         const outcome result = attempt.report.state;
         if (result == outcome::exited && report.pid != 0) {
@@ -388,6 +390,7 @@ void replica_host::follow(const std::shared_ptr<replica>& followed, const replic
             cause = check_deadline(each, now);
         }
         if (!cause.empty()) report.failure = with_last_errors(cause, attempt.last_errors);
+        if (!cause.empty() && each.has_failed_write) report.failure.append("; ").append(read_only_advice);
         if (!cause.empty() || attempt.is_unwanted || result != outcome::running) enter(each, replica_state::stopping);
     }
     if (attempt.is_over) idle_stops::of_daemon().remove(report.address());
@@ -397,13 +400,14 @@ void replica_host::follow(const std::shared_ptr<replica>& followed, const replic
     if (!each.retired_at && (attempt.stopped_by == stopped_for_volume || (!each.may_linger && attempt.stopped_by != stopped_by_scaling)))
         each.retired_at = now;
     const bool is_surplus = attempt.stopped_by == stopped_by_scaling;
-    if (is_surplus && !each.has_calls && !each.health.is_opaque()) {
+    if (is_surplus && !each.has_calls && each.health.facts().protocol != program_protocol::tcp) {
         each.has_calls = true;
         const health_check& usual = each.health.check();
         m_tasks.spawn(wait_for_calls(followed, {usual.port, "/covey/" + without_owner(app_of_replica(report.id)) + "/drain", usual.token}));
     }
-    const time limit = is_surplus ? std::max(each.drain_timeout, surplus_drain_timeout) : each.drain_timeout;
     const bool is_replaced = each.may_linger && (report.is_local || attempt.stopped_by == stopped_by_app);
+    const bool may_take_long = is_surplus || (is_replaced && has_app && !each.has_drain_timeout);
+    const time limit = may_take_long ? std::max(each.drain_timeout, long_drain_timeout) : each.drain_timeout;
     const bool is_running = attempt.report.state == outcome::running;
     const bool has_only_streams = each.cuts_streams && each.retired_at && now - *each.retired_at >= stream_drain_timeout &&
                                   !each.has_calls.value_or(false) && m_relay.users(report.address()) != 0 &&
@@ -449,45 +453,11 @@ std::set<std::string> replica_host::warnings(const std::string& app) const {
     const std::lock_guard lock(m_mutex);
     for (const auto& [key, each] : m_replicas) {
         if (app_of_replica(key.first) != app || each->report.state >= replica_state::stopping) continue;
-        if (!each->exposure.empty()) all.insert(each->exposure);
+        if (each->has_failed_write) all.insert(read_only_advice);
         if (each->closed_since && each->report.state == replica_state::unhealthy)
             all.insert("a replica has stopped listening, and is replaced unless it listens again within --ready-limit");
-        if (!each->doubt.empty()) all.insert("build " + std::to_string(each->report.build) + " may not work; at its start, " + each->doubt);
     }
     return all;
-}
-
-std::vector<std::string> replica_host::contents_of(const app_build& build) const {
-    const std::optional<std::string> path = m_programs.peek(build.program);
-    const std::optional<bundle_manifest> manifest = path ? read_manifest(*path) : std::nullopt;
-    if (!path || !manifest) return {};
-    const auto is_extra = [&build](const bundle_manifest::file& file) {
-        const auto names_it = [&file](const std::string& word) { return word.ends_with(file.path); };
-        return !file.blob.empty() && std::ranges::none_of(build.argv, names_it);
-    };
-    std::vector<std::string> contents = read_exclusions(*path);
-    if (std::ranges::any_of(manifest->files, is_extra)) contents.emplace_back(build_has_files);
-    if (!manifest->layers.empty()) contents.emplace_back(build_has_image);
-    return contents;
-}
-
-std::set<std::string> replica_host::written_files(const std::string& app) const {
-    std::set<std::shared_ptr<const workspace>> folders;
-    std::unique_lock lock(m_mutex);
-    for (const auto& [key, folder] : m_workspaces) {
-        if (key.first == app) folders.insert(folder);
-    }
-    for (const auto& [key, each] : m_replicas) {
-        if (app_of_replica(key.first) == app && each->report.was_ready && each->report.state < replica_state::stopping)
-            folders.insert(each->folder.lock());
-    }
-    lock.unlock();
-    std::set<std::string> lists;
-    for (const auto& each : folders) {
-        if (each != nullptr) lists.insert(each->name_discarded_files(true));
-    }
-    lists.erase("");
-    return lists;
 }
 
 void replica_host::start_local(job_spec spec) {

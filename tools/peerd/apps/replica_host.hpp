@@ -12,11 +12,6 @@
 namespace peerd {
 
 /// Values of job_record::stopped_by. The second means that nothing waits for the replica to end. @{
-/// What a build has beside its program. @{
-inline constexpr const char* build_has_files = "files";
-inline constexpr const char* build_has_image = "image";
-inline constexpr std::string_view replica_has_written = "written:";  ///< followed by an entry of `written_files`
-/// @}
 inline constexpr const char* stopped_by_app = "its app";
 inline constexpr const char* stopped_for_room = "its app, to make room";  ///< it does not wait for idle sessions
 inline constexpr const char* stopped_by_scaling = "its app's scaling";
@@ -44,10 +39,6 @@ public:
     void start_local(job_spec spec);
     /// The chosen replicas get no more requests, and end after their last one.
     void retire(const std::function<bool(const replica_report&)>& is_chosen);
-    /// See tell_app_contents. Blocks.
-    std::vector<std::string> contents_of(const app_build& build) const;
-    /// Returns a short list for each of the app's working directories that has new files outside volumes. Blocks.
-    std::set<std::string> written_files(const std::string& app) const;
     /// The workspace of a local version outlasts its processes, so that a start after idleness costs only the exec.
     void keep_workspaces(const std::set<std::pair<std::string, std::uint64_t>>& versions);
 
@@ -64,19 +55,19 @@ private:
         time seen_running{};               // when it was last not suspended
         time checked_since = time::max();  // by a check that has not ended
         bool lacks_mesh = false;           // its workers have nothing to join yet
-        bool needs_http = false;           // its app has gateway_settings
-        std::optional<bool> has_calls;     // spawned ones; nothing until it has been asked
+        bool has_drain_timeout = false;
+        bool is_read_only = false;
+        bool has_failed_write = false;  // by its error output
+        std::optional<bool> has_calls;  // spawned ones; nothing until it has been asked
         bool is_ending = false;
         bool has_sessions = false;
         bool cuts_streams = false;  // it has no --drain-timeout, and a successor may have to wait for it
         std::optional<time> retired_at;
         bool may_linger = false;            // no successor waits for its volumes
         std::optional<time> unready_since;  // while it is offered only for its sessions
-        std::unique_ptr<port_guard> guard;  // unless its app is open to all
-        std::string exposure;               // what that last said
-        std::string doubt;                  // about its start
+        std::shared_ptr<port_guard> guard;  // once it is launched
+        std::optional<time> wrong_since;    // see replica_health::verdict::wrong
         std::optional<time> closed_since;   // while it neither listens nor has requests
-        std::weak_ptr<const workspace> folder;
     };
 
     std::shared_ptr<replica> replica_for(const job_spec& spec, std::uint64_t token, bool has_main);
@@ -85,8 +76,6 @@ private:
     void follow(const std::shared_ptr<replica>& followed, const replica_attempt& attempt, bool is_leaving, bool has_app);
     /// Withdraws a replica that is not ready once its sessions are over, or their time is. Returns true until then.
     bool serves_sessions(replica& each, time limit, bool waits_for_requests);
-    covey::task<void> guard_port(std::shared_ptr<replica> each, std::uint16_t port);
-    covey::task<void> keep_guarding(std::shared_ptr<replica> each, std::uint16_t port);
     void enter(replica& each, replica_state state);
     covey::task<void> keep_checking(std::shared_ptr<replica> each);
     covey::task<void> watch_listener(std::shared_ptr<replica> each, std::uint16_t port);

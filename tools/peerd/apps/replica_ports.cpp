@@ -42,12 +42,22 @@ bool claim_port(std::uint16_t port, descriptor& reservation) {
                 static_cast<socklen_t>(offsetof(sockaddr_un, sun_path) + 1 + length)) == 0;
 }
 
+std::pair<unsigned, unsigned> automatic_ports() {
+    std::pair range(32768U, 60999U);
+    std::ifstream("/proc/sys/net/ipv4/ip_local_port_range") >> range.first >> range.second;
+    return range;
+}
+
 }  // namespace
+
+bool is_automatic_port(std::uint16_t port) {
+    const auto [first, last] = automatic_ports();
+    return port == 0 || (port >= first && port <= last);
+}
 
 std::uint16_t reserve_replica_port(descriptor& reservation) {
     constexpr unsigned ports = 65536, min_unassigned = 1000, max_attempts = 200;
-    unsigned first_automatic = 0, last_automatic = 60999;
-    std::ifstream("/proc/sys/net/ipv4/ip_local_port_range") >> first_automatic >> last_automatic;
+    const unsigned last_automatic = automatic_ports().second;
     // The kernel gives the ports above that range to nobody who does not ask for one by its number.
     const unsigned unassigned = ports - 1 - last_automatic;
     for (unsigned attempt = 0; attempt < max_attempts; ++attempt) {

@@ -126,6 +126,7 @@ covey::task<void> set_secret(covey::context& ctx, std::string name, std::string 
     const record_map all = co_await records.list(prefix);
     if (count_records_of(owner, all, prefix) >= max_secrets && !all.contains(key))
         throw_failure(failure_code::overloaded, "there are 1024 secrets already", "remove some");
+    co_await check_new_token(records, name, value);
     record_changes changes;
     changes[key] = seal_secret(state_service<secret_store>().keys().front(), name, value);
     const bool has_existed = co_await overwrite_records(records, changes);

@@ -4,7 +4,6 @@
 #include <peerd/common/owners.hpp>
 #include <peerd/records/record_json.hpp>
 
-#include <covey/core/endpoint.hpp>
 #include <covey/core/hash.hpp>
 
 #include <algorithm>
@@ -29,7 +28,7 @@ PEERD_JSON_FIELDS(app_rollout, id, failure)
 
 namespace {
 
-constexpr int app_format = 4;
+constexpr int app_format = 5;
 constexpr const char* token_extra = "gateway/token-secret";
 constexpr const char* first_id_extra = "app/first-id";    // of a version that was scaled, without its daemon
 constexpr const char* scheduled_extra = "app/scheduled";  // it stays so, because becoming local would replace its replicas
@@ -48,11 +47,22 @@ std::string_view after_format_line(std::string_view value, const std::string& ki
     throw_failure(failure_code::too_old, "the stored " + kind + " has a newer format", "upgrade peerd");
 }
 
-/// Version 1 has one gateway and default options. Versions 2 to 4 have the present layout.
+/// Version 1 has one gateway and default options. The later ones have the present layout.
 app_definition read_first_app_format(const nlohmann::json& json) {
     app_definition app{{json.get<gateway_address>()}, {}};
     for (const nlohmann::json& each : json.at("builds")) app.versions.push_back({each.get<app_build>(), {}});
     return app;
+}
+
+/// Up to version 4, a program could write to its folder, and got the token unless it had its own login. Without options that need HTTP,
+/// its gateways tunnelled other protocols. See job_settings.cpp for the keys.
+void migrate_to_fifth_format(app_version& version) {
+    std::map<std::string, std::string>& extras = version.options.extras;
+    const bool needs_http =
+        version.has_token() || std::ranges::any_of(extras, [](const auto& each) { return each.first.starts_with("gateway/"); });
+    if (extras.erase("gateway/own-login") == 0 && version.has_token()) extras["gateway/pass-token"] = "1";
+    if (!needs_http) extras["gateway/mixed"] = "1";
+    extras["app/disposable-files"] = extras["app/migrated"] = "1";
 }
 
 const unsigned char* as_openssl_bytes(std::string_view text) { return reinterpret_cast<const unsigned char*>(text.data()); }
@@ -158,6 +168,8 @@ std::string app_version::secret_of_token() const {
 
 void app_version::keep_scheduled() { options.extras[scheduled_extra] = "1"; }
 
+void app_version::forget_version_id() { options.extras.erase(first_id_extra); }
+
 bool app_definition::is_local() const {
     const std::map<std::string, std::string>& extras = versions.front().options.extras;
     return is_plain() && std::ranges::none_of(extras, [&extras](const auto& each) {
@@ -224,6 +236,7 @@ app_definition decode_app_definition(std::string_view value) {
         const nlohmann::json json = nlohmann::json::parse(body);
         app_definition app = value.starts_with(format_line("app")) ? read_first_app_format(json) : json.get<app_definition>();
         check_app(app);
+        if (!value.starts_with(format_line("app", app_format))) std::ranges::for_each(app.versions, migrate_to_fifth_format);
         // Running replicas carry this number, so a change to it replaces them.
         const std::map<std::string, std::string>& extras = app.versions[0].options.extras;
         const auto first_id = extras.find(first_id_extra);
@@ -233,6 +246,10 @@ app_definition decode_app_definition(std::string_view value) {
     } catch (const std::exception&) {
         reject_damaged("app");
     }
+}
+
+std::vector<std::string> exclusions_in_manifest(std::string_view json) {
+    return nlohmann::json::parse(json).value("excluded", std::vector<std::string>());
 }
 
 std::string encode_rollout(const app_rollout& rollout) {

@@ -4,6 +4,7 @@
 #include <peerd/apps/cron.hpp>
 #include <peerd/records/records.hpp>
 
+#include <covey/core/endpoint.hpp>
 #include <covey/net/key.hpp>
 
 #include <cstdint>
@@ -91,6 +92,8 @@ struct app_version {
     bool has_token() const { return !secret_of_token().empty(); }
     /// Keeps it from being local.
     void keep_scheduled();
+    /// Call it after changing a copy of another, so that it gets replicas of its own.
+    void forget_version_id();
 };
 
 /// A gateway is a daemon that serves an app's port.
@@ -98,6 +101,9 @@ struct gateway_address {
     daemon_id daemon = 0;
     std::string machine;
     std::string listen;
+
+    /// Returns true if other machines can reach it.
+    bool is_exposed() const { return !covey::endpoint::parse(listen).is_loopback(); }
 };
 
 struct app_definition {
@@ -120,6 +126,8 @@ void check_app(const app_definition& app);
 void check_health_path(const std::string& path);
 std::string encode_app_definition(const app_definition& app);
 app_definition decode_app_definition(std::string_view value);
+/// Up to version 4, an app's --exclude patterns are in the JSON of its bundle's manifest.
+std::vector<std::string> exclusions_in_manifest(std::string_view json);
 
 /// A deployment in progress. It replaces the app's record when it has succeeded.
 struct app_rollout {

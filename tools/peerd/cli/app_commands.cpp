@@ -3,7 +3,6 @@
 #include <peerd/cli/gateway_options.hpp>
 #include <peerd/cli/json_results.hpp>
 #include <peerd/cli/submit.hpp>
-#include <peerd/client/roll_warnings.hpp>
 #include <peerd/client/volume_client.hpp>
 #include <peerd/common/text.hpp>
 #include <peerd/records/record_changes.hpp>
@@ -57,19 +56,20 @@ struct deploy_command : app_options {
 int run_deploy(const deploy_command& given, const CLI::App& command) {
     app_options options = with_given_options(static_cast<const app_options&>(given), command);
     options.argv = program_arguments(command);
-    const client::deploy_hooks hooks{[](const std::string& cause, const std::string& remedy) {
-                                         std::fprintf(stderr, "peerd: warning: %s%s%s\n", cause.c_str(), remedy.empty() ? "" : "; ",
-                                                      remedy.c_str());
-                                     },
-                                     [&options](const std::string&) { warn_of_unread_input(options.argv); }};
+    const client::deploy_hooks hooks{[&options](const std::string&) { warn_of_unread_input(options.argv); }};
     observer looking(options.job.mesh, "peerd-app");
     if (!given.is_dry_run) return report_deployment(options, client::deploy(looking, options, hooks));
-    return report_dry_run(client::check(looking, options, hooks), options.job.mesh.json);
+    return report_dry_run(client::check(looking, options), options.job.mesh.json);
 }
 
-int run_app_rollback(const app_options& options) {
+struct rollback_command : app_options {
+    bool with_settings = false;
+};
+
+int run_app_rollback(const rollback_command& options) {
     observer looking(options.job.mesh, "peerd-app");
-    return report_deployment(options, client::roll_back(looking, options.name));
+    const rollback_kind kind = options.with_settings ? rollback_kind::with_settings : rollback_kind::build;
+    return report_deployment(options, client::roll_back(looking, options.name, kind));
 }
 
 int run_app_scale(const app_options& options, const CLI::App& command) {
@@ -95,10 +95,6 @@ int run_app_scale(const app_options& options, const CLI::App& command) {
 
 int run_app_remove(const app_options& options) {
     observer looking(options.job.mesh, "peerd-app");
-    if (app_directory mesh(looking); mesh.apps.contains(options.name)) {
-        if (const std::optional<covey::peer_id> gateway = mesh.find_gateway(mesh.app(options.name).gateways))
-            client::warn_of_written_files(mesh, *gateway, options.name, "this removal deletes");
-    }
     print_losses("app " + options.name, client::delete_app(looking, options.name));
     return worked;
 }
@@ -183,13 +179,14 @@ void add_replica_options(CLI::App& command, app_options& options) {
         ->allow_extra_args(false)
         ->check(check_by([](const std::string& text) { covey::peer_config().add_label(text); }));
     add_value(command, "--health", "PATH", replicas.health,
-              "Path at which a healthy replica answers GET with 2xx or 3xx; grpc or grpc:NAME for gRPC's check; none: listening is enough")
+              "Path at which a healthy replica answers GET with 2xx; grpc or grpc:NAME for gRPC's check; none: listening is enough")
         ->transform(normalize_health)
         ->check(check_by(check_health_path));
     add_seconds(command, "--health-timeout", replicas.health_timeout_s, "Seconds of failed checks after which a replica is replaced",
                 {1U, 86400U});
-    add_seconds(command, "--drain-timeout", options.drain_timeout_s, "Seconds for the requests of a replica that is replaced",
-                {1U, 86400U});
+    add_seconds(command, "--drain-timeout", options.drain_timeout_s,
+                "Seconds for the requests of a replica that is replaced (default: an hour, or 60 while its successor waits)", {1U, 86400U})
+        ->default_str("");
     add_seconds(command, "--stop-grace", options.stop_grace_s, "Seconds between a replica's SIGTERM and SIGKILL", {0U, 86400U});
     add_value(command, "--route-by", "KEY", replicas.route_by,
               "Keep a session or key on one replica: header:NAME, cookie:NAME, query:NAME, cookie, client, path, model or prompt")
@@ -202,7 +199,7 @@ void add_deploy_command(command_line& line) {
         line.add<deploy_command>("deploy", "Keep an HTTP service available under a name and port, or roll it to a new build", run);
     command.footer(
         "The program follows the options, and listens at 127.0.0.1 on {port} or $PORT:\n  peerd deploy --name echo --listen 8000 "
-        "./serve_echo --port '{port}'");
+        "./serve_echo --port '{port}'\nAn app keeps each setting that a later deployment does not name or --unset.");
     command.prefix_command();
     add_request_options(command, options);
     add_dry_run_option(command, options.is_dry_run);
@@ -224,6 +221,14 @@ void add_scale_command(command_line& line, CLI::App& group) {
     add_mesh_options(command, options.job.mesh, "a JSON object");
 }
 
+void add_rollback_command(command_line& line, CLI::App& group) {
+    auto [command, options] = line.add<rollback_command>(group, "rollback", "Roll an app to its previous build", run_app_rollback);
+    command.add_option("name", options.name, "Name of the app")->required()->check(check_by(check_record_name));
+    command.add_flag("--with-settings", options.with_settings,
+                     "Restore that build's settings too, except those that decide who has access");
+    add_mesh_options(command, options.job.mesh);
+}
+
 }  // namespace
 
 void add_request_options(CLI::App& command, app_options& options) {
@@ -235,7 +240,9 @@ void add_request_options(CLI::App& command, app_options& options) {
         ->delimiter(',')
         ->allow_extra_args(false)
         ->transform(normalize_gateway);
-    command.add_flag("--keep-options", options.keeps_options, "Keep each setting of the previous deployment that is not given again");
+    add_value(command, "--unset", "OPTION[=ENTRY]", options.unset,
+              "Remove a setting of the app, such as tls-cert, volume=PATH or env=NAME, or `all`; may be repeated")
+        ->allow_extra_args(false);
     add_gateway_options(command, options.job.spec.settings.gateway);
     add_replica_options(command, options);
     add_seconds(command, "--idle", options.build.idle_s, "Seconds without requests after which its last replica stops; 0: never",
@@ -251,6 +258,9 @@ void add_request_options(CLI::App& command, app_options& options) {
     for (const char* const name : {"--secret", "--token-secret"}) command.get_option(name)->check(check_by(check_app_variable));
     command.get_option("--token-secret")->check(check_by(check_job_variable));
     add_volume_options(command, options.job.spec.settings);
+    command.get_option("--commit-every")->remove_needs(command.get_option("--volume"));  // which the app may have already
+    command.add_flag("--disposable-files", options.job.spec.settings.replica.has_disposable_files,
+                     "Let the program write to its own folder, whose files are lost with each replica");
     options.job.keeps_volume_versions = true;
     add_bundle_options(command, options.job.bundle);
 }
@@ -269,8 +279,8 @@ void add_apps(command_line& line) {
     auto [list, listed] = line.add<mesh_options>(group, "list", "List the apps", run_app_list);
     add_mesh_options(list, listed, "a JSON array");
     add_scale_command(line, group);
+    add_rollback_command(line, group);
     for (const auto& [command, options] : {line.add<app_options>(group, "logs", "Print an app's latest output", run_app_logs),
-                                           line.add<app_options>(group, "rollback", "Roll an app to its previous build", run_app_rollback),
                                            line.add<app_options>(group, "remove", "Stop an app and free its port", run_app_remove)}) {
         command.add_option("name", options.name, "Name of the app")->required()->check(check_by(check_record_name));
         add_mesh_options(command, options.job.mesh);

@@ -171,9 +171,7 @@ json app_deploy(control_session& session, const json& request) {
             return results_of(outcomes);
         }
     }
-    client::deploy_hooks hooks{[&session](const std::string& cause, const std::string& remedy) {
-        session.send({{"event", "warning"}, {"code", "dropped_options"}, {"cause", cause}, {"remedy", remedy}});
-    }};
+    client::deploy_hooks hooks;
     if (request.value("temporary", false)) hooks.before_roll = [&session](const std::string& name) { session.hold_app(name); };
     return results_of(client::deploy_all(session.looking(), std::move(all), hooks, request.value("dry_run", false)));
 }

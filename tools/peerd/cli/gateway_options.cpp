@@ -78,7 +78,8 @@ void add_gateway_options(CLI::App& command, gateway_settings& settings) {
         ->check(check_by(check_secret_name));
     add_list("--public", "PATH", settings.public_paths, "Path that needs no token, with those below it; may be repeated")
         ->check(check_by(check_public_path));
-    command.add_flag("--own-login", settings.has_own_login, "The program has its own accounts; keep the token out of its requests");
+    command.add_flag("--pass-token", settings.passes_token, "Show the token to the program, which checks it itself, as covey's servers do");
+    command.add_flag("--tcp", settings.is_tcp, "Relay whole connections, for a program that speaks TLS or another protocol than HTTP");
     CLI::Option* const certificate = add_text("--tls-cert", "FILE|secret:NAME", settings.tls_cert,
                                               "Serve HTTPS with this PEM certificate chain; a file is read on each gateway")
                                          ->transform(normalize_pem_source);
@@ -100,7 +101,7 @@ void add_gateway_options(CLI::App& command, gateway_settings& settings) {
         ->transform(as_seconds())
         ->check(CLI::Range(1U, 86400U));
     command.add_flag("--access-log", settings.has_access_log, "Log each request at its gateway; see peerd app logs");
-    add_list("--trusted-proxy", "IP[/BITS]", settings.trusted_proxies, "Load balancer whose X-Forwarded-For counts; may be repeated")
+    add_list("--trusted-proxy", "IP[/BITS]", settings.trusted_proxies, "Proxy whose X-Forwarded-* headers count; may be repeated")
         ->check(check_by(check_trusted_proxy));
 }
 

@@ -161,13 +161,11 @@ void add_volumes(command_line& line) {
         return std::string(text.empty() ? "it is empty" : "");
     });
     erase.syntax.add_flag("--forget", erase.options.forgets, "Delete no file, but forget which lost daemon had the volume")->excludes(part);
-    const auto check = line.add<storage_options>(group, "check-upgrade",
-                                                 "Name the stored apps, schedules and jobs whose mounts would change their meaning",
-                                                 [](const storage_options& options) {
-                                                     for (const std::string& each : read_upgrade_notes(options.local))
-                                                         std::puts(each.c_str());
-                                                     return worked;
-                                                 });
+    const auto check = line.add<storage_options>(
+        group, "check-upgrade", "Name the stored apps, schedules and jobs that the upgrade affects", [](const storage_options& options) {
+            for (const std::string& each : read_upgrade_notes(options.local)) std::puts(each.c_str());
+            return worked;
+        });
     check.syntax.add_option("STATE_DIR", check.options.local, "The --state-dir of a daemon that is stopped; it stays unchanged")
         ->required()
         ->type_name("PATH");

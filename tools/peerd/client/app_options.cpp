@@ -1,5 +1,6 @@
 #include <peerd/client/app_options.hpp>
 
+#include <peerd/apps/gateway_credentials.hpp>
 #include <peerd/bundles/local_program.hpp>
 #include <peerd/client/hidden_variables.hpp>
 #include <peerd/common/text.hpp>
@@ -13,42 +14,43 @@ namespace {
 
 std::string option_text(const std::string& value) { return value; }
 std::string option_text(std::uint64_t value) { return std::to_string(value); }
-template <class T>
-std::string option_text(const std::optional<T>& value) {
-    return option_text(value.value_or(T()));
-}
 
 std::string whole_text(const std::string& text) { return text; }
 std::string name_before_sign(const std::string& text) { return text.substr(0, text.find('=')); }
 std::string secret_variable(const std::string& name) { return without_owner(name); }
 
-/// Takes each previous setting, and either keeps it or names it.
-struct setting_carrier {
-    const std::set<std::string>& named;
-    bool keeps;
-    std::vector<std::string> dropped{};
+/// Takes each previous setting, and keeps it unless the command names or unsets it.
+class setting_carrier {
+public:
+    explicit setting_carrier(const app_options& options) : m_named(options.given), m_unset(options.unset.begin(), options.unset.end()) {}
 
-    /// Returns true if the caller must keep it.
-    bool take(std::string text) {
-        if (!keeps) dropped.push_back(std::move(text));
-        return keeps;
+    /// Returns false if the command unsets the option, or that entry of it.
+    bool keeps(const std::string& option, const std::string& entry = {}) {
+        const std::string name = option.substr(2), whole = name + "=" + entry;
+        m_known.insert({name, whole});
+        return !m_unset.contains("all") && !m_unset.contains(name) && !m_unset.contains(whole);
     }
 
     template <class T>
-    void value(const std::string& option, T& now, const T& before, const T& usual = T()) {
-        if (before != usual && before != now && !named.contains(option) && take(option + " " + option_text(before))) now = before;
+    void value(const std::string& option, T& now, const T& before) {
+        if (keeps(option) && !m_named.contains(option)) now = before;
     }
 
-    void flag(const char* option, bool& now, bool before) { now = now || (before && take(option)); }
+    /// The command's entries replace all.
+    void list(const std::string& option, std::vector<std::string>& now, const std::vector<std::string>& before) {
+        entries(option, now, m_named.contains(option) ? std::vector<std::string>() : before, whole_text);
+    }
 
-    /// An entry replaces one with the same key. Only keys are named, because the values of variables may be private.
-    void list(const std::string& option, std::vector<std::string>& now, const std::vector<std::string>& before,
-              std::string (*key_of)(const std::string&) = whole_text) {
-        const std::vector<std::string> given = now;
+    /// An entry replaces one with the same key, and the others come before it.
+    void entries(const std::string& option, std::vector<std::string>& now, const std::vector<std::string>& before,
+                 std::string (*key_of)(const std::string&)) {
+        std::vector<std::string> kept;
+        keeps(option);
         for (const std::string& each : before) {
             const auto is_same = [&](const std::string& other) { return key_of(other) == key_of(each); };
-            if (std::ranges::none_of(given, is_same) && take(option + " " + key_of(each))) now.push_back(each);
+            if (keeps(option, key_of(each)) && std::ranges::none_of(now, is_same)) kept.push_back(each);
         }
+        now.insert(now.begin(), kept.begin(), kept.end());
     }
 
     template <class T>
@@ -56,25 +58,42 @@ struct setting_carrier {
         std::vector<std::string> texts;
         texts.reserve(before.size());
         for (const auto& [name, each] : before) texts.push_back(name + "=" + option_text(each));
-        list(option, now, texts, name_before_sign);
+        entries(option, now, texts, name_before_sign);
     }
+
+    /// Call it last. A script may unset an entry again and again.
+    void check_unset() const {
+        for (const std::string& each : m_unset) {
+            if (!m_known.contains(name_before_sign(each)))
+                throw_misuse("--unset " + printable(each) +
+                             ": an app has no such setting; write an option's name, as in --unset volume=data");
+            if (!m_known.contains(each)) std::fprintf(stderr, "peerd: warning: the app has no %s to unset\n", printable(each).c_str());
+        }
+    }
+
+private:
+    const std::set<std::string>& m_named;
+    const std::set<std::string> m_unset;
+    std::set<std::string> m_known{"all"};
 };
 
 void carry_replica_options(setting_carrier& carry, app_options& options, const replica_options& before) {
-    const replica_options usual;
     replica_options& now = options.replicas;
     carry.value("--min", now.min, before.min);
-    if (before.max > now.max) carry.value("--max", now.max, before.max);
-    carry.value("--concurrency", now.concurrency, before.concurrency, before.max_requests != 0 && carry.keeps ? 0 : usual.concurrency);
+    carry.value("--max", now.max, before.max);
+    if (!options.given.contains("--max")) now.max = std::max(now.max, now.min);
+    // The first --max-requests replaces the default of this option.
+    const bool is_default = before.max_requests == 0 && before.concurrency == replica_options().concurrency;
+    carry.value("--concurrency", now.concurrency, is_default ? now.concurrency : before.concurrency);
     carry.value("--max-requests", now.max_requests, before.max_requests);
-    carry.value("--peers", now.peers, before.peers, usual.peers);
+    carry.value("--peers", now.peers, before.peers);
     carry.value("--cpus", now.cpus, before.cpus);
     carry.value("--gpus", now.gpus, before.gpus);
     carry.value("--memory-mib", now.memory_mib, before.memory_mib);
     carry.pairs("--resource", options.job.resources, before.resources);
     carry.pairs("--where", options.job.where, before.where);
     carry.value("--health", now.health, before.health);
-    carry.value("--health-timeout", now.health_timeout_s, before.health_timeout_s, usual.health_timeout_s);
+    carry.value("--health-timeout", now.health_timeout_s, before.health_timeout_s);
     carry.value("--route-by", now.route_by, before.route_by);
 }
 
@@ -84,14 +103,15 @@ void carry_gateway_options(setting_carrier& carry, gateway_settings& now, const 
     carry.list("--public", now.public_paths, before.public_paths);
     carry.list("--cors-origin", now.cors_origins, before.cors_origins);
     carry.value("--prefix", now.prefix, before.prefix);
-    carry.flag("--keep-prefix", now.keeps_prefix, before.keeps_prefix);
-    carry.flag("--access-log", now.has_access_log, before.has_access_log);
-    carry.flag("--own-login", now.has_own_login, before.has_own_login);
+    carry.value("--keep-prefix", now.keeps_prefix, before.keeps_prefix && now.prefix);
+    carry.value("--access-log", now.has_access_log, before.has_access_log);
+    carry.value("--pass-token", now.passes_token, before.passes_token);
+    carry.value("--tcp", now.is_tcp, before.is_tcp);
     carry.list("--trusted-proxy", now.trusted_proxies, before.trusted_proxies);
     carry.value("--request-timeout", now.request_timeout_s, before.request_timeout_s);
-    if (now.tls_cert) return;
+    const bool keeps_key = !now.tls_cert && carry.keeps("--tls-cert");
     carry.value("--tls-cert", now.tls_cert, before.tls_cert);
-    carry.value("--tls-key", now.tls_key, before.tls_key);
+    carry.value("--tls-key", now.tls_key, keeps_key ? before.tls_key : std::nullopt);
 }
 
 /// A token of either kind replaces the previous one.
@@ -100,10 +120,11 @@ void carry_secrets(setting_carrier& carry, app_options& options, const app_versi
     std::vector<std::string> others = previous.build.secrets;
     const std::string token = previous.secret_of_token();
     std::erase(others, token);
-    if (carry.keeps) std::erase_if(others, [&options](const std::string& each) { return sets_variable_of(options.job.environment, each); });
+    std::erase_if(others, [&options](const std::string& each) { return sets_variable_of(options.job.environment, each); });
     const bool has_token = own || !find_token_secret(options.build.secrets).empty();
-    carry.list("--secret", options.build.secrets, others, secret_variable);
-    if (token.empty() || has_token || !carry.take((before.token_secret ? "--token-secret " : "--secret ") + token)) return;
+    carry.entries("--secret", options.build.secrets, others, secret_variable);
+    const bool keeps_own = carry.keeps("--token-secret");
+    if (token.empty() || !(before.token_secret ? keeps_own : carry.keeps("--secret", secret_variable(token))) || has_token) return;
     options.build.secrets.push_back(token);
     own = before.token_secret;
 }
@@ -111,66 +132,73 @@ void carry_secrets(setting_carrier& carry, app_options& options, const app_versi
 /// Some variables are copied from the command's own without being named.
 void carry_variables(setting_carrier& carry, app_options& options, std::vector<std::string> before) {
     for (const std::string& secret : options.build.secrets)
-        std::erase_if(before, [&](const std::string& each) { return carry.keeps && name_before_sign(each) == secret_variable(secret); });
+        std::erase_if(before, [&](const std::string& each) { return name_before_sign(each) == secret_variable(secret); });
     for (const std::string& copied : job_environment({}))
         std::erase_if(before, [&copied](const std::string& each) { return variable_name(each) == variable_name(copied); });
-    carry.list("--env", options.job.environment, before, name_before_sign);
+    carry.entries("--env", options.job.environment, before, name_before_sign);
 }
 
 void carry_volumes(setting_carrier& carry, job_settings& now, const job_settings& before) {
+    carry.keeps("--volume");
     for (const auto& [path, name] : before.volumes) {
         const auto folder = before.volume_folders.find(path);
-        const bool has_folder = folder != before.volume_folders.end(), is_read_only = before.read_only_volumes.contains(path);
-        const bool is_shared = before.shared_volumes.contains(path);
-        std::string text = "--volume " + name;
-        if (has_folder) text.append("/").append(folder->second);
-        if (now.volumes.contains(path) || !carry.take(text.append("=").append(path).append(is_read_only ? ":ro"
-                                                                                           : is_shared  ? ":shared"
-                                                                                                        : "")))
-            continue;
+        const bool keeps_path = carry.keeps("--volume", path), keeps_name = carry.keeps("--volume", name);
+        if (!keeps_path || !keeps_name || now.volumes.contains(path)) continue;
         now.volumes[path] = name + "@latest";  // so that no version is chosen
-        if (has_folder) now.volume_folders.insert(*folder);
-        if (is_read_only) now.read_only_volumes[path] = 1;
-        if (is_shared) now.shared_volumes[path] = 1;
+        if (folder != before.volume_folders.end()) now.volume_folders.insert(*folder);
+        if (before.read_only_volumes.contains(path)) now.read_only_volumes[path] = 1;
+        if (before.shared_volumes.contains(path)) now.shared_volumes[path] = 1;
     }
     carry.value("--commit-every", now.commit_every_s, before.commit_every_s);
+}
+
+void carry_exclusions(setting_carrier& carry, app_options& options, const replica_settings& before) {
+    std::vector<std::string> patterns;
+    patterns.reserve(before.excluded.size());
+    for (const auto& [position, each] : before.excluded) patterns.push_back(each);
+    carry.entries("--exclude", options.job.bundle.excluded, patterns, whole_text);
+    std::map<std::uint64_t, std::string>& stored = options.job.spec.settings.replica.excluded;
+    for (const std::string& each : options.job.bundle.excluded) stored.emplace(stored.size(), each);
 }
 
 /// A local app sees its gateway's GPUs by itself, and an app that reserves GPUs has its own.
 void carry_gateway_gpus(setting_carrier& carry, app_options& options, std::size_t gateways) {
     app_definition app{std::vector<gateway_address>(gateways), {{{}, options.replicas}}};
     const bool is_placed = !options.job.where.empty() || !options.job.resources.empty();
-    if (options.replicas.gpus != 0 || (app.is_plain() && !is_placed)) return;
-    const bool can_keep = carry.keeps && gateways == 1 && options.replicas.peers == 1 && !is_placed;
+    if (options.replicas.gpus != 0 || (app.is_plain() && !is_placed) || !carry.keeps("--gpus")) return;
+    const bool can_keep = gateways == 1 && options.replicas.peers == 1 && !is_placed;
     options.job.spec.settings.replica.shares_gateway_gpus = can_keep;
-    if (!can_keep) carry.dropped.emplace_back("the use of its gateway's GPUs (--gpus reserves some)");
+    if (!can_keep) std::fputs("peerd: warning: replicas that are placed elsewhere cannot use the gateway's GPUs; add --gpus\n", stderr);
 }
 
 }  // namespace
 
-std::vector<std::string> carry_over(app_options& options, const app_version& previous, std::size_t gateways) {
-    setting_carrier carry{options.given, options.keeps_options};
+void carry_over(app_options& options, const app_version& previous, std::size_t gateways) {
+    setting_carrier carry(options);
     const job_settings before = decode_settings(previous.options.extras);
     job_settings& now = options.job.spec.settings;
-    const app_build usual;
     carry_replica_options(carry, options, previous.options);
     carry_gateway_options(carry, now.gateway, before.gateway);
     carry_secrets(carry, options, previous, before.gateway);
     carry_volumes(carry, now, before);
-    carry.value("--idle", options.build.idle_s, previous.build.idle_s, usual.idle_s);
-    carry.value("--ready-limit", options.build.ready_limit_s, previous.build.ready_limit_s, usual.ready_limit_s);
+    carry.value("--idle", options.build.idle_s, previous.build.idle_s);
+    carry.value("--ready-limit", options.build.ready_limit_s, previous.build.ready_limit_s);
     carry.value("--drain-timeout", now.replica.drain_timeout_s, before.replica.drain_timeout_s);
     carry.value("--stop-grace", now.stop_grace_s, before.stop_grace_s);
-    if (carry.keeps && !now.replica.health_timeout_s) now.replica.health_timeout_s = before.replica.health_timeout_s;
+    carry.value("--health-timeout", now.replica.health_timeout_s, before.replica.health_timeout_s);
+    carry.value("--disposable-files", now.replica.has_disposable_files, before.replica.has_disposable_files);
+    const bool needs_http = reads_requests(now.gateway) || !find_token_secret(options.build.secrets).empty();
+    now.gateway.is_mixed = before.gateway.is_mixed && carry.keeps("--tcp") && !now.gateway.is_tcp && !needs_http;
+    carry_exclusions(carry, options, before.replica);
     carry_variables(carry, options, previous.build.environment);
     if (before.replica.shares_gateway_gpus) carry_gateway_gpus(carry, options, gateways);
-    return std::move(carry.dropped);
+    carry.check_unset();
 }
 
 void keep_volume_versions(job_settings& settings, const job_settings& given, const app_version& previous) {
     const job_settings before = decode_settings(previous.options.extras);
     for (const auto& [path, version] : before.volume_versions) {
-        if (given.volumes.contains(path) || !before.read_only_volumes.contains(path)) continue;
+        if (given.volumes.contains(path) || !settings.read_only_volumes.contains(path)) continue;
         settings.volume_versions[path] = version;
         std::fprintf(stderr, "peerd: this build keeps version %s of the volume %s; give its --volume again for the latest\n",
                      std::to_string(version).c_str(), printable(before.volumes.at(path)).c_str());

@@ -18,15 +18,15 @@ struct app_options {
     std::uint32_t drain_timeout_s = default_replica_drain_s;
     std::uint32_t stop_grace_s = static_cast<std::uint32_t>(grace.count());
     bool allow_unauthenticated = false;
-    bool keeps_options = false;
+    std::vector<std::string> unset;  // "OPTION", "OPTION=ENTRY" or "all"
     std::vector<std::string> argv;
     std::set<std::string> given;  // the options that do not just have their defaults, such as "--max"
     std::string interpreter;      // a program that its image must have; may be empty
 };
 
-/// Finds the settings of the previous version that the command does not give again. With `keeps_options` it adds them to `options`.
-/// Returns the others, as they would be written. `gateways`: how many the app will have.
-std::vector<std::string> carry_over(app_options& options, const app_version& previous, std::size_t gateways);
+/// Adds the settings of the previous version that the command neither names nor unsets. `gateways`: how many the app will have. Throws
+/// start_failure if it unsets what is no setting.
+void carry_over(app_options& options, const app_version& previous, std::size_t gateways);
 /// Gives the volumes that `carry_over` has added their previous versions. `given`: the settings from before that call.
 void keep_volume_versions(job_settings& settings, const job_settings& given, const app_version& previous);
 

@@ -1,7 +1,6 @@
 #include <peerd/client/apps.hpp>
 
 #include <peerd/apps/app_logs.hpp>
-#include <peerd/client/roll_warnings.hpp>
 #include <peerd/client/running_volumes.hpp>
 #include <peerd/client/volume_client.hpp>
 
@@ -20,8 +19,6 @@ std::vector<app_view> view_apps(observer& looking, const std::string& only) {
 app_view scale(observer& looking, const std::string& name, const app_limits& limits) {
     app_directory mesh(looking);
     const covey::peer_id daemon = mesh.require_gateway(mesh.app(name).gateways);
-    const bool stays_local = mesh.app(name).is_plain() && limits.max.value_or(limits.min.value_or(1)) <= 1;
-    if (!stays_local) warn_of_written_files(mesh, daemon, name);
     app_definition app;
     show_deployment(mesh, daemon, name, [&] { app = looking.call(covey::on(daemon), scale_app, name, limits); });
     return {name, app, survey_app(mesh, name, {})};

@@ -25,15 +25,13 @@ struct deployment {
     data_losses losses;  ///< of the replicas that it has replaced
 };
 struct deploy_hooks {
-    /// Gets the warning that settings of the previous build are dropped. Not every caller offers its remedy.
-    std::function<void(const std::string& cause, const std::string& remedy)> on_dropped_options;
     /// Is called, from any thread, before an app is changed. May be empty, and may throw.
     std::function<void(const std::string& name)> before_roll{};
 };
 deployment deploy(observer& looking, const app_options& options, const deploy_hooks& hooks);
 /// Throws what `deploy` would before it starts a replica, and changes nothing. Returns what it would send.
-sent_items check(observer& looking, const app_options& options, const deploy_hooks& hooks);
-deployment roll_back(observer& looking, const std::string& name);
+sent_items check(observer& looking, const app_options& options);
+deployment roll_back(observer& looking, const std::string& name, rollback_kind kind);
 
 /// What has become of one app of several.
 struct app_outcome {

@@ -1,7 +1,4 @@
 // Deploys apps, one or several together.
-#include <peerd/apps/gateway_credentials.hpp>
-#include <peerd/apps/replica_host.hpp>
-#include <peerd/bundles/exclusions.hpp>
 #include <peerd/bundles/image.hpp>
 #include <peerd/client/apps.hpp>
 #include <peerd/client/hidden_variables.hpp>
@@ -26,13 +23,6 @@ void warn_of_build(const app_view& now) {
     const app_status& status = survey.details.status;
     if (!status.failure.empty()) std::fprintf(stderr, "peerd: warning: %s\n", printable(status.failure).c_str());
     print_app_warnings(name, survey);
-    if (app.versions.size() > 1 && app.versions[1].has_token() && !app.versions[0].has_token())
-        std::fputs(
-            "peerd: warning: the previous build had --secret COVEY_HTTP_TOKEN or --token-secret, and this one has no token; "
-            "it may serve anyone\n",
-            stderr);
-    if (app.versions.size() > 1 && declared_rules(app.versions[1]).needs_tls && !declared_rules(app.versions[0]).needs_tls)
-        std::fputs("peerd: warning: the previous build had --tls-cert, and this one does not; its requests are not encrypted\n", stderr);
 }
 
 /// A daemon that serves the app already may be down.
@@ -106,7 +96,7 @@ void check_deploy_options(const app_options& options) {
          {options.replicas.health == no_health_check && options.given.contains("--health-timeout"),
           "--health-timeout has no effect with --health none; leave out one of them"},
          {!gateway.public_paths.empty() && !has_token,
-          "--public has no effect without --secret COVEY_HTTP_TOKEN or --token-secret, because all paths are public then"},
+          "--public has no effect without --secret COVEY_HTTP_TOKEN or --token-secret; leave it out, or --unset public"},
          {has_common_token && gateway.token_secret, "--token-secret takes the place of --secret COVEY_HTTP_TOKEN; leave out one of them"},
          {gateway.keeps_prefix && !gateway.prefix, "--keep-prefix needs --prefix"}}};
     for (const auto& [exists, text] : conflicts) {
@@ -124,43 +114,19 @@ void check_deploy_options(const app_options& options) {
         std::fputs("peerd: warning: the gateway checks a token only with --secret COVEY_HTTP_TOKEN, not with --env\n", stderr);
 }
 
-std::optional<app_version> previous_version(app_directory& mesh, covey::peer_id daemon, const app_options& options) {
-    if (!mesh.apps.contains(options.name)) return std::nullopt;
-    return ask_daemon(mesh.looking, daemon, records_deadline, tell_app_version, options.name);
-}
-
-void take_previous_options(app_options& options, const deploy_hooks& hooks, const app_version& previous,
-                           const std::vector<gateway_address>& before, const std::vector<gateway_address>& chosen) {
-    std::string dropped;
-    for (const std::string& each : carry_over(options, previous, chosen.empty() ? before.size() : chosen.size()))
-        dropped.append(dropped.empty() ? "" : ", ").append(each);
-    if (!dropped.empty()) {
-        hooks.on_dropped_options("this deployment drops " + printable(dropped),
-                                 options.keeps_options ? "" : "--keep-options keeps the settings of the previous one");
-    }
-    // The ports that it has were allowed to serve without a token.
-    if (options.keeps_options && !previous.has_token() && chosen.empty()) options.allow_unauthenticated = true;
-}
-
-/// Files and packages belong to a build, so --keep-options cannot keep them.
-void warn_of_dropped_contents(app_directory& mesh, covey::peer_id daemon, const app_options& options, const bundle& sent) {
-    const bundle_options& given = options.job.bundle;
-    const std::vector<std::string> before = ask_daemon(mesh.looking, daemon, records_deadline, tell_app_contents, options.name);
-    warn_of_dropped_exclusions(before, given, sent);
-    for (const std::string& each : before) {
-        const char* const dropped = each == build_has_files && given.files.empty() && given.working_directory.empty()
-                                        ? "--files or --working-dir"
-                                    : each == build_has_image && !given.has_image() ? "--image, --conda or --pip"
-                                                                                    : nullptr;
-        if (dropped != nullptr)
-            std::fprintf(stderr, "peerd: warning: the previous build had %s, and this one does not; each build needs its own\n", dropped);
-    }
+/// Files and packages belong to a build, and are no settings.
+void warn_of_dropped_contents(const app_snapshot& before, const bundle_options& given) {
+    const auto warn = [](const char* dropped) {
+        std::fprintf(stderr, "peerd: warning: the previous build had %s, and this one does not; each build needs its own\n", dropped);
+    };
+    if (before.has_files && given.files.empty() && given.working_directory.empty()) warn("--files or --working-dir");
+    if (before.has_image && !given.has_image()) warn("--image, --conda or --pip");
 }
 
 /// One deployment. Making it has no effect on the cluster.
 class deployment_plan {
 public:
-    deployment_plan(observer& looking, app_options options, const deploy_hooks& hooks)
+    deployment_plan(observer& looking, app_options options)
         : m_options(completed(std::move(options))),
           m_given(m_options.job.spec.settings),
           m_mesh(looking),
@@ -170,16 +136,14 @@ public:
         const std::string& name = m_options.name;
         if (!m_gateways.empty() || !m_is_new)
             m_daemon = m_mesh.require_gateway(m_gateways.empty() ? m_mesh.app(name).gateways : m_gateways);
-        m_previous = previous_version(m_mesh, m_daemon, m_options);
-        if (m_previous) take_previous_options(m_options, hooks, *m_previous, m_mesh.app(name).gateways, m_gateways);
-        if (m_previous) warn_of_changed_prefix(*m_previous, m_options.job.spec.settings.gateway);
-        if (m_previous) warn_of_written_files(m_mesh, m_daemon, name);
-        if (!m_previous && m_options.keeps_options)
-            std::fprintf(stderr, "peerd: warning: there is no app %s yet, so --keep-options keeps nothing\n", name.c_str());
-        if (m_options.keeps_options) check_deploy_options(m_options);
+        m_before = ask_daemon(looking, m_daemon, records_deadline, tell_app_version, name);
+        const app_version previous = m_before.version.value_or(app_version());
+        carry_over(m_options, previous, m_gateways.empty() && !m_is_new ? m_mesh.app(name).gateways.size() : m_gateways.size());
+        check_deploy_options(m_options);
+        if (m_before.version) warn_of_changed_prefix(previous, m_options.job.spec.settings.gateway);
         warn_of_own_port_variable(m_options.argv);
         m_draft = draft_service(m_options.job, m_options.argv);
-        if (m_previous) warn_of_dropped_contents(m_mesh, m_daemon, m_options, m_draft.files);
+        warn_of_dropped_contents(m_before, m_options.job.bundle);
     }
 
     void check(const std::set<std::string>& promised_volumes) {
@@ -205,14 +169,13 @@ public:
             warn_of_app_volumes(m_mesh.looking, {}, describe_losses(name, delete_app(m_mesh.looking, name)));
             return app_outcome::fate::removed;
         }
-        roll_back(m_mesh.looking, name);
+        roll_back(m_mesh.looking, name, rollback_kind::undo);
         return app_outcome::fate::rolled_back;
     }
 
 private:
     static app_options completed(app_options options) {
         complete_options(options);
-        if (!options.keeps_options) check_deploy_options(options);
         return options;
     }
 
@@ -225,9 +188,9 @@ private:
         version.build.by = spec.by;
         version.options.resources = spec.needs.custom;
         version.options.where = spec.where;
-        if (m_previous && m_options.keeps_options) keep_volume_versions(spec.settings, m_given, *m_previous);
+        if (m_before.version) keep_volume_versions(spec.settings, m_given, *m_before.version);
         version.options.extras = encode_settings(spec.settings);
-        return {m_options.name, m_options.listen, m_gateways, std::move(version), m_options.allow_unauthenticated};
+        return {m_options.name, m_options.listen, m_gateways, std::move(version), m_options.allow_unauthenticated, m_before.base};
     }
 
     app_options m_options;
@@ -236,7 +199,7 @@ private:
     std::vector<gateway_address> m_gateways;
     covey::peer_id m_daemon;
     bool m_is_new;
-    std::optional<app_version> m_previous;
+    app_snapshot m_before;
     job_draft m_draft;
     app_request m_request;
 };
@@ -294,25 +257,24 @@ bool step_all(std::vector<app_outcome>& outcomes, std::size_t max_threads, const
 }  // namespace
 
 deployment deploy(observer& looking, const app_options& options, const deploy_hooks& hooks) {
-    deployment_plan plan(looking, options, hooks);
+    deployment_plan plan(looking, options);
     plan.send();
     deployment done = plan.start(hooks);
     warn_of_repeated_build(done.now.app);
     return done;
 }
 
-sent_items check(observer& looking, const app_options& options, const deploy_hooks& hooks) {
-    deployment_plan plan(looking, options, hooks);
+sent_items check(observer& looking, const app_options& options) {
+    deployment_plan plan(looking, options);
     plan.check({});
     return plan.contents();
 }
 
-deployment roll_back(observer& looking, const std::string& name) {
+deployment roll_back(observer& looking, const std::string& name, rollback_kind kind) {
     app_directory mesh(looking);
     const covey::peer_id gateway = mesh.require_gateway(mesh.app(name).gateways);
-    warn_of_written_files(mesh, gateway, name);
-    deployment done = roll(mesh, gateway, {name, {}, {}, {}});
-    warn_of_exchanged_options(done.now.app);
+    deployment done = roll(mesh, gateway, {name, {}, {}, {}, false, {}, kind});
+    if (kind == rollback_kind::build) warn_of_same_program(done.now.app);
     return done;
 }
 
@@ -324,7 +286,7 @@ std::vector<app_outcome> deploy_all(observer& looking, std::vector<app_options> 
     const auto prepare = [&](std::size_t i) {
         if (std::ranges::count(all, all[i].name, &app_options::name) != 1) throw_misuse("two apps have the name " + all[i].name);
         build_image_once(all[i], all);
-        plans.push_back(std::make_unique<deployment_plan>(looking, all[i], hooks));
+        plans.push_back(std::make_unique<deployment_plan>(looking, all[i]));
         plans[i]->check(promised);
         if (is_dry_run) outcomes[i].sent = plans[i]->contents();
     };

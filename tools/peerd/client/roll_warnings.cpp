@@ -1,10 +1,5 @@
 #include <peerd/client/roll_warnings.hpp>
 
-#include <peerd/apps/replica_host.hpp>
-#include <peerd/client/app_options.hpp>
-
-#include <algorithm>
-#include <chrono>
 #include <cstdio>
 #include <tuple>
 
@@ -12,26 +7,9 @@ namespace peerd::client {
 
 namespace {
 
-/// They are what a deployment without options would drop.
-std::vector<std::string> settings_as_options(const app_version& version) {
-    app_options none;
-    return carry_over(none, version, 1);
-}
-
-void name_own_settings(const char* verb, const app_version& version, const app_version& other) {
-    const std::vector<std::string> others = settings_as_options(other);
-    std::string text;
-    for (const std::string& each : settings_as_options(version)) {
-        if (std::ranges::count(others, each) == 0) text.append(text.empty() ? "" : ", ").append(each);
-    }
-    if (!text.empty()) std::fprintf(stderr, "peerd: warning: this rollback %s %s\n", verb, printable(text).c_str());
-}
-
-bool has_equal_builds(const app_definition& app) {
+bool has_same_program(const app_definition& app) {
     const auto contents = [](const app_version& each) {
-        const job_settings settings = decode_settings(each.options.extras);
-        return std::tuple(each.build.program, each.build.argv, each.build.environment, settings_as_options(each), settings.volumes,
-                          settings.volume_versions);
+        return std::tuple(each.build.program, each.build.argv, decode_settings(each.options.extras).volume_versions);
     };
     return app.versions.size() > 1 && contents(app.versions[0]) == contents(app.versions[1]);
 }
@@ -69,41 +47,18 @@ void warn_of_changed_prefix(const app_version& previous, const gateway_settings&
 }
 
 void warn_of_repeated_build(const app_definition& app) {
-    if (!has_equal_builds(app) || app.versions[0].build.number <= 2) return;  // the second build displaces none
-    std::fputs("peerd: this build is the same as the last, and only two are kept, so a rollback reaches no earlier one\n", stderr);
+    if (!has_same_program(app) || app.versions[0].build.number <= 2) return;  // the second build displaces none
+    std::fputs(
+        "peerd: this build has the same program and files as the last, and only two are kept, so a rollback reaches no earlier one\n",
+        stderr);
 }
 
-void warn_of_written_files(app_directory& mesh, covey::peer_id gateway, const std::string& name, const char* fate) {
-    constexpr std::size_t max_machines = 4;  // replicas run one program, so a few show what it writes
-    constexpr std::chrono::seconds deadline(3);
-    std::set<std::string> machines, contents;
-    try {
-        const app_details details = ask_daemon(mesh.looking, gateway, deadline, tell_app_details, name);
-        for (const replica_status& each : details.replicas) {
-            if (machines.size() < max_machines) machines.insert(each.machine);
-        }
-        for (const covey::member& daemon : mesh.daemons) {
-            if (daemon.state() != covey::member_state::alive || (daemon.id() != gateway && !machines.contains(daemon.name()))) continue;
-            const std::vector<std::string> said = ask_daemon(mesh.looking, daemon.id(), deadline, tell_app_contents, name);
-            contents.insert(said.begin(), said.end());
-        }
-    } catch (const std::runtime_error&) {
-        // A daemon that is old or lost must not prevent the change, which may be the repair.
-    }
-    for (const std::string& each : contents) {
-        if (!each.starts_with(replica_has_written)) continue;
-        std::fprintf(stderr, "peerd: warning: app %s has written %s, which %s; keep such files in a --volume\n", name.c_str(),
-                     printable(each.substr(replica_has_written.size())).c_str(), fate);
-    }
-}
-
-void warn_of_exchanged_options(const app_definition& app) {
-    if (app.versions.size() < 2) return;
-    if (has_equal_builds(app))
-        std::fputs("peerd: warning: this rollback changes nothing, because both kept builds are the same; deploy an earlier one\n", stderr);
-    warn_of_changed_prefix(app.versions[1], decode_settings(app.versions[0].options.extras).gateway);
-    name_own_settings("restores", app.versions[0], app.versions[1]);
-    name_own_settings("drops", app.versions[1], app.versions[0]);
+void warn_of_same_program(const app_definition& app) {
+    if (!has_same_program(app)) return;
+    std::fputs(
+        "peerd: warning: this rollback changes nothing, because both builds have the same program and files; "
+        "deploy an earlier one, or the settings that you want\n",
+        stderr);
 }
 
 }  // namespace peerd::client

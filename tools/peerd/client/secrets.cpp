@@ -14,10 +14,9 @@ void warn_of_old_values(observer& looking, const std::string& secret) {
         const app_directory mesh(looking);
         for (const auto& [name, app] : mesh.apps) {
             const app_version& version = app.versions.at(0);
-            const bool gateway_checks_token = !decode_settings(version.options.extras).gateway.has_own_login;
             for (const std::string& each : version.build.secrets) {
                 if (each != secret && (!owner_in(name).empty() || without_owner(each) != secret)) continue;
-                if (gateway_checks_token && each == version.secret_of_token()) continue;
+                if (each == version.secret_of_token()) continue;
                 std::fprintf(stderr,
                              "peerd: warning: running replicas of app %s keep their value of %s, while new ones get this one; "
                              "deploy it again to replace them all\n",

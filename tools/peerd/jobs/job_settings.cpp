@@ -58,7 +58,6 @@ void for_each_setting(Settings& all, const Visitor& visit) {
     visit("app/avoid", all.replica.avoided_daemon);
     visit("app/home", all.replica.home);
     visit("app/gateway-gpus", all.replica.shares_gateway_gpus);
-    visit("app/predecessor", all.replica.has_predecessor);
     visit("app/sessions", all.replica.has_sessions);
     visit("app/local", all.replica.is_local);
     visit("app/sole", all.replica.is_sole);
@@ -69,7 +68,11 @@ void for_each_setting(Settings& all, const Visitor& visit) {
     visit("app/wanted", all.replica.is_wanted);
     visit("app/watched", all.replica.is_watched);
     visit("app/waits_for_loading", all.replica.waits_for_loading);
-    visit("app/needs_protocol", all.replica.needs_protocol);
+    visit("app/disposable-files", all.replica.has_disposable_files);
+    visit("app/excluded/", all.replica.excluded);
+    visit("app/migrated", all.replica.is_migrated);
+    visit("app/read-only", all.replica.is_read_only);
+    visit("app/hides-token", all.replica.hides_token);
     visit("app/open", all.replica.is_open);
     visit("app/address", all.replica.address);
     visit("gateway/hosts", all.gateway.hosts);
@@ -83,7 +86,9 @@ void for_each_setting(Settings& all, const Visitor& visit) {
     visit("gateway/request-timeout", all.gateway.request_timeout_s);
     visit("gateway/keep-prefix", all.gateway.keeps_prefix);
     visit("gateway/access-log", all.gateway.has_access_log);
-    visit("gateway/own-login", all.gateway.has_own_login);
+    visit("gateway/pass-token", all.gateway.passes_token);
+    visit("gateway/tcp", all.gateway.is_tcp);
+    visit("gateway/mixed", all.gateway.is_mixed);
     visit("gateway/trusted-proxies", all.gateway.trusted_proxies);
     visit("history/instance", all.history.instance);
     visit("history/storage", all.history.storage);

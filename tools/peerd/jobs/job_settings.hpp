@@ -47,18 +47,22 @@ struct replica_settings {
     setting avoided_daemon;                  ///< it gets that only if no other fits
     setting home;                            ///< the only daemon that may run it; it sees all GPUs there
     bool shares_gateway_gpus = false;        ///< of its build: the app's gateway is the home of each replica
-    bool has_predecessor = false;            ///< it is on trial to replace another build
     bool has_sessions = false;               ///< its gateways keep routing those to it while it is unhealthy or stops
     bool is_watched = false;                 ///< the user has given --health-timeout
     bool waits_for_loading = false;          ///< although it need only listen, it gets no requests while it answers 503 at its start
-    bool needs_protocol = false;             ///< its gateways must know whether it speaks HTTP
     bool is_local = false;
     bool is_sole = false;       ///< its build has at most one replica, which can write a volume
     bool is_permanent = false;  ///< it can write a volume, and its app always has a replica
     setting gateway;            ///< it runs there like a local one, unless its volumes are attached elsewhere
     bool is_crowded = false;    ///< a successor would run on a daemon that has none of its app
 
-    bool is_open = false;                ///< its port needs no guard; see is_open_to_all
+    bool has_disposable_files = false;              ///< the option of that name
+    std::map<std::uint64_t, std::string> excluded;  ///< its app's --exclude patterns, by their position
+    bool is_migrated = false;                       ///< of a build that an earlier format has stored, whose bundle has those patterns
+    bool is_read_only = false;                      ///< its folder
+    bool hides_token = false;                       ///< its app has a token, and it gets no variable with that
+
+    bool is_open = false;                ///< its own port may stay unguarded; see is_open_to_all
     std::optional<std::string> address;  ///< "IP:PORT" of a gateway that listens at one address other than loopback
 
     setting spare;           ///< it has GPUs or writable volumes, and its app could do without so many such replicas now
@@ -75,7 +79,9 @@ struct gateway_settings {
     setting request_timeout_s;
     bool keeps_prefix = false;
     bool has_access_log = false;
-    bool has_own_login = false;
+    bool passes_token = false;
+    bool is_tcp = false;
+    bool is_mixed = false;  ///< only from an earlier format: a connection that does not begin as HTTP is tunnelled
     std::vector<std::string> trusted_proxies;
 
     friend bool operator==(const gateway_settings&, const gateway_settings&) = default;

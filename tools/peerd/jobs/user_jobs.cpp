@@ -29,6 +29,8 @@ job_settings adopt_settings(const caller& who, job_settings given) {
     const replica_settings of_replica = std::exchange(given.replica, {});
     given.replica.drain_timeout_s = of_replica.drain_timeout_s;
     given.replica.health_timeout_s = of_replica.health_timeout_s;
+    given.replica.has_disposable_files = of_replica.has_disposable_files;
+    given.replica.excluded = of_replica.excluded;
     for (const std::string& each : given.after) who.own(each);
     if (given.array.after_each) who.own(*given.array.after_each);
     std::erase_if(given.ancestors, [&who](const std::string& each) { return !who.owns(who.stored(each)); });

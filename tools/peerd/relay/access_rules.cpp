@@ -103,25 +103,44 @@ std::string own_authorization(std::string_view value, std::string_view token) {
     return basic_header(relaying::concat({user, password.substr(token.size())}));
 }
 
-void remove_token_parameters(std::string& head, std::string_view token) {
-    const std::string_view target = relaying::target_of(head);
-    std::string_view query = target;
-    std::string kept(relaying::take_until(query, '?'));
-    bool has_token = false;
-    for (const std::size_t path_bytes = kept.size(); !query.empty();) {
-        const std::string_view pair = relaying::take_until(query, '&');
+/// Returns a list without the entries that show the token.
+std::string without_token(std::string_view list, char separator, std::string_view token) {
+    std::string kept;
+    for (std::string_view rest = list; !rest.empty();) {
+        const std::string_view entry = relaying::take_until(rest, separator);
         const bool is_token = token.size() >= min_safe_token_bytes
-                                  ? position_of_token(covey::util::percent_decoded(pair).value_or(""), token) != pair.npos
-                                  : has_credential(pair, '&', token);
-        if (!is_token) kept.append(kept.size() == path_bytes ? "?" : "&").append(pair);
-        has_token |= is_token;
+                                  ? position_of_token(entry, token) != entry.npos ||
+                                        position_of_token(covey::util::percent_decoded(entry).value_or(""), token) != entry.npos
+                                  : has_credential(entry, separator, token);
+        if (!is_token) kept.append(entry).push_back(separator);
     }
-    if (has_token) head.replace(head.find(' ') + 1, target.size(), kept.empty() ? "/" : kept.c_str());
+    if (!kept.empty() && !list.ends_with(separator)) kept.pop_back();
+    return std::string(relaying::trimmed(kept));
+}
+
+std::string without_token_parameters(std::string_view url, std::string_view token) {
+    std::string_view query = url;
+    const std::string_view path = relaying::take_until(query, '?');
+    const std::string kept = without_token(query, '&', token);
+    return kept == query ? std::string(url) : relaying::concat({path.empty() ? "/" : path, kept.empty() ? "" : "?", kept});
+}
+
+/// Returns nothing if the field stays as it is, and an empty text if nothing of it remains.
+std::optional<std::string> value_without_token(const relaying::field_cursor& field, std::string_view token) {
+    if (is_automatic(field.name)) {
+        std::string url = field.value.find('?') != field.value.npos ? without_token_parameters(field.value, token) : std::string();
+        if (!url.empty() && url != field.value) return url;
+    }
+    if (!shows_token(field, token)) return std::nullopt;
+    if (field.is_any_of({"cookie"})) return without_token(field.value, ';', token);
+    if (field.is_any_of({"sec-websocket-protocol"})) return without_token(field.value, ',', token);
+    return field.is_any_of({"authorization"}) ? own_authorization(field.value, token) : std::string();
 }
 
 }  // namespace
 
 bool access_rules::overlaps(const access_rules& other) const {
+    if (is_tcp || other.is_tcp) return true;
     return prefix == other.prefix && have_common_entry(hosts, other.hosts) && have_common_entry(models, other.models);
 }
 
@@ -187,14 +206,16 @@ std::string with_other_token(std::string_view head, std::string_view from, std::
 }
 
 void remove_token(std::string& head, std::string_view token) {
-    remove_token_parameters(head, token);
-    std::string own;
-    remove_fields(head, [&](const field_cursor& field) {
-        if (!carries_credentials(field.name) || field.is_any_of({"cookie"}) || !shows_token(field, token)) return false;
-        if (field.is_any_of({"authorization"})) own = own_authorization(field.value, token);
-        return true;
-    });
-    if (!own.empty()) insert_fields(head, concat({"Authorization: ", own, crlf}));
+    field_cursor field(head);
+    std::string out = concat({field.line, crlf});
+    const std::string_view target = target_of(head);
+    out.replace(out.find(' ') + 1, target.size(), without_token_parameters(target, token));
+    while (field.next()) {
+        const std::optional<std::string> rest = value_without_token(field, token);
+        if (!rest) out.append(field.line).append(crlf);
+        if (rest && !rest->empty()) append_field(out, field.name, *rest);
+    }
+    head = std::move(out.append(crlf));
 }
 
 }  // namespace relaying

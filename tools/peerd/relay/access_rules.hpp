@@ -29,10 +29,14 @@ struct access_rules {
     std::vector<std::string> origins;  ///< whose pages may use the app, or "*"; empty: the program decides
     std::vector<ip_network> trusted_proxies;
 
+    /// Without a token, these tunnel connections: all, or those that do not begin as HTTP. @{
+    bool is_tcp = false;
+    bool is_mixed = false;
+    /// @}
+
     bool needs_token = false;
     std::vector<std::string> tokens;  ///< each is accepted; empty while they cannot be read
     std::vector<std::string> public_paths;
-    bool has_own_login = false;  ///< the program is not shown the token
     bool needs_tls = false;
     std::shared_ptr<const tls_certificate> certificate;  ///< null while it cannot be read
 
@@ -55,7 +59,7 @@ bool is_within(std::string_view path, std::string_view folder) noexcept;
 const std::string* find_token(std::string_view head, std::span<const std::string> tokens);
 /// Replaces a token in the headers that carry credentials. Programs echo others, which would reveal the new token to holders of the old.
 std::string with_other_token(std::string_view head, std::string_view from, std::string_view to);
-/// Removes a token from the query and from the headers that carry credentials. The password "TOKEN:OWN" becomes "OWN".
+/// Removes a token wherever it counts, and from the URLs in headers such as Referer. The password "TOKEN:OWN" becomes "OWN".
 void remove_token(std::string& head, std::string_view token);
 
 }  // namespace relaying

@@ -2,9 +2,11 @@
 
 #include <cerrno>
 
+#include <linux/sockios.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <sys/epoll.h>
+#include <sys/ioctl.h>
 #include <sys/socket.h>
 
 namespace peerd::relaying {
@@ -68,6 +70,11 @@ void channel::fail() noexcept {
     note_error(ECONNRESET);
     m_is_reading = false;
     m_has_ended = true;
+}
+
+bool channel::has_unacknowledged_bytes() const noexcept {
+    int count = 0;
+    return ioctl(m_socket.get(), SIOCOUTQ, &count) == 0 && count > 1;  // a half-close counts as one
 }
 
 bool channel::flush() {

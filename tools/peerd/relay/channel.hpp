@@ -79,6 +79,8 @@ protected:
     }
     /// Ends both directions.
     void fail() noexcept;
+    /// Returns true if the other side's kernel has not confirmed some bytes that were sent.
+    bool has_unacknowledged_bytes() const noexcept;
     bool is_aborted() const noexcept { return m_is_aborted; }
     std::span<char> scratch() const noexcept { return m_socket.loop().scratch(); }
 

@@ -7,7 +7,6 @@ namespace {
 /// For beginning a request, for finishing its head, and for reading on. The program limits all other waits.
 constexpr auto client_timeout = 60s;
 constexpr auto closing_timeout = 2s;
-constexpr auto detection_timeout = 500ms;
 constexpr std::size_t max_port_clients = 32768;  // connections and streams
 
 }  // namespace
@@ -71,31 +70,24 @@ bool client_connection::advance() {
 
 bool client_connection::detect_protocol() {
     const std::string_view input = m_client->input();
-    if (input.empty()) {
-        if (m_client->has_ended()) finish();
-        return false;
-    }
     if (const tls_server* const server = !m_origin.is_tls && is_tls_record(input) ? m_port.tls() : nullptr) {
         m_origin.is_tls = true;
         m_socket->start_tls(*server);
         return true;
     }
-    if (m_phase == phase::silent) enter(phase::detecting);
-    const protocol found = protocol_of(input);
-    if (!m_client->has_ended()) {
-        if (found == protocol::likely_http) return false;
-        if (found == protocol::likely_other && loop().now() < m_last_progress + detection_timeout) {
-            wake_by(m_last_progress + detection_timeout);
-            return false;
-        }
+    constexpr std::string_view http2_preface = "PRI * HTTP/2.0\r\n";
+    router* const tunnel = m_origin.is_tls ? nullptr : m_port.find_tunnel(input);
+    if (tunnel == nullptr && input.size() < http2_preface.size() && http2_preface.starts_with(input)) {
+        if (m_client->has_ended()) finish();
+        return false;
     }
     enter(phase::serving);
-    if (found == protocol::http2) {
+    if (tunnel != nullptr) {
+        m_exchange = std::make_unique<exchange>(admission{.app = tunnel}, *this, *m_client, m_origin, nullptr, "");
+    } else if (input.starts_with(http2_preface)) {
         start_http2();
-    } else if (found != protocol::http) {
-        admission result = m_port.admit_tunnel(m_origin);
-        if (result.app == nullptr) answer_and_close(result.response);
-        if (result.app != nullptr) m_exchange = std::make_unique<exchange>(std::move(result), *this, *m_client, m_origin, nullptr, "");
+    } else if (input[0] < ' ' && crlf.find(input[0]) == crlf.npos) {
+        answer_and_close(error_response(400, "this port takes HTTP; see peerd deploy --tcp and --tls-cert", {}));
     }
     return true;
 }

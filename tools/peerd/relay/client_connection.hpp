@@ -14,8 +14,7 @@ public:
 
 private:
     enum class phase : std::uint8_t {
-        silent,     ///< nothing has arrived
-        detecting,  ///< its protocol is not known yet
+        detecting,  ///< it is not known yet whether it has TLS, HTTP/2 or a tunnel
         serving,
         closing,  ///< input is discarded, because closing with unread bytes could reset the connection before the response is read
     };
@@ -44,7 +43,7 @@ private:
     std::unique_ptr<body_preview> m_preview;
     std::unique_ptr<exchange> m_exchange;
     clock::time_point m_last_progress;
-    phase m_phase = phase::silent;
+    phase m_phase = phase::detecting;
 };
 
 }  // namespace peerd::relaying

@@ -1,7 +1,7 @@
 #include <peerd/relay/exchange.hpp>
 
+#include <peerd/relay/browser_access.hpp>
 #include <peerd/relay/http_head.hpp>
-#include <peerd/relay/prefix_checks.hpp>
 #include <peerd/relay/response_checks.hpp>
 
 #include <algorithm>
@@ -12,11 +12,14 @@ namespace peerd::relaying {
 namespace {
 
 constexpr unsigned max_retries = 3;
+/// A process that dies closes its port within the first time after its connections. A live one accepts within the second.
+constexpr auto dying_time = 200ms;
+constexpr auto max_probe_time = 1s;
+constexpr std::string_view unfinished_response = "the app did not finish its response; see peerd app logs";
 /// What one request and its held response may take, and what those above `small_replay_bytes` may take together on one port.
 constexpr std::size_t max_replay_bytes = std::size_t{1} << 20;
 constexpr std::size_t max_port_replay_bytes = std::size_t{64} << 20;
 constexpr std::size_t small_replay_bytes = std::size_t{8} << 10;
-/// Longer than it takes to notice a silent host.
 constexpr auto max_hold_time = 1s;
 constexpr auto max_prompt_wait = 1s;
 
@@ -50,6 +53,7 @@ exchange::exchange(admission admitted, activity& owner, channel& client, const c
       m_ticket(m_router, owner, key_of_request(m_router, head, origin.host)),
       m_request(std::move(request)),
       m_token_changes(m_router.token_changes()),
+      m_sent_token(m_admitted.token),
       m_arrival(now()),
       m_last_progress(now()),
       m_deadline(now() + m_router.options().wait_timeout) {
@@ -61,14 +65,14 @@ exchange::exchange(admission admitted, activity& owner, channel& client, const c
         m_is_tls = origin.is_tls;
         // A program that leaves the body unread would take it for a further request, which nobody has checked.
         m_asks_to_close = m_admitted.is_anonymous && m_facts.has_body;
-        m_replay = forwarded_head(head, m_facts, origin, m_admitted.prefix, m_asks_to_close);
-        m_extras = request_extras::create(m_admitted, m_ticket, head, origin.host, m_replay);
+        m_replay = forwarded_head(head, m_facts, origin, m_admitted.prefix, m_asks_to_close, m_router.options().access.trusted_proxies);
+        remove_logins(m_replay);
+        m_extras = request_extras::create(m_admitted, m_ticket, head, origin.host);
         m_is_completion = is_post_to(head, "/completions");
         m_is_response_api = is_post_to(head, "/v1/responses");
         m_is_repeatable = m_facts.is_idempotent || (key.reads_body() && (m_is_completion || is_post_to(head, "/embeddings")));
         m_can_retry = m_is_repeatable;
         if (!m_admitted.prefix.empty()) m_host = header_value(head, "host", ",");
-        m_is_browser = !m_admitted.prefix.empty() && header_value(head, "user-agent", ",").find("Gecko") != std::string::npos;
         m_repeats_prefix = !m_admitted.prefix.empty() && has_prefix(target_of(m_replay), m_admitted.prefix);
         client.consume(head.size());
     }
@@ -102,8 +106,7 @@ bool exchange::is_open_ended() const noexcept {
 bool exchange::end_if_revoked() {
     m_token_changes = m_router.token_changes();
     const access_rules& rules = m_router.options().access;
-    const std::string& shown = m_shown_token.empty() ? m_admitted.token : m_shown_token;
-    if (shown.empty() || !rules.needs_token || std::ranges::count(rules.tokens, shown) != 0) return false;
+    if (m_admitted.token.empty() || !rules.needs_token || std::ranges::count(rules.tokens, m_admitted.token) != 0) return false;
     fail(401, "the token was revoked");
     return true;
 }
@@ -125,6 +128,7 @@ bool exchange::check_limits(bool has_moved) {
 
 bool exchange::transfer() {
     if (m_preview && m_preview->status() == body_preview::state::reading) return read_prompt();
+    if (m_suspects_death) return check_for_death();
     if (!m_is_connected) return reach_replica();
     const bool has_transferred = m_connection->transfer();
     if (!m_connection->input().empty()) stop_counting_as_new();
@@ -211,24 +215,30 @@ void exchange::on_connection_failure(upstream& replica) {
 }
 
 void exchange::on_connected(upstream& replica) {
-    if (const replica_facts* const facts = m_connection->facts()) {
-        replica.learn(*facts);
-        if (!m_is_stream && needs_stream(replica)) return abort_connection();
-        m_router.note_replica(*facts);
-        if (!m_request && m_admitted.is_anonymous && !facts->is_opaque()) return fail(401, missing_token);
-        // While a token is rotated, a program that checks it knows only the one that it was started with.
-        if (!m_admitted.token.empty() && !facts->token.empty() && facts->token != m_admitted.token) {
-            const std::size_t head_bytes = m_replay.find("\r\n\r\n") + 4;
-            m_replay.replace(0, head_bytes,
-                             with_other_token(std::string_view(m_replay).substr(0, head_bytes), m_admitted.token, facts->token));
-            if (m_shown_token.empty()) m_shown_token = m_admitted.token;
-            m_admitted.token = facts->token;
-        }
-    }
+    const replica_facts* const facts = m_connection->facts();
+    if (facts != nullptr) replica.learn(*facts);
+    if (facts != nullptr && !m_is_stream && needs_stream(replica)) return abort_connection();
+    if (m_request && m_router.options().access.needs_token) pass_token(facts != nullptr ? facts->token : std::string());
     if (m_request) m_response = message_reader::for_response(m_facts.is_head);
     // A program with HTTP/2 can refuse a request without running it.
     m_can_retry = m_is_repeatable || m_is_stream || (m_request && !replica.speaks_http1());
     m_is_connected = true;
+}
+
+/// A program that checks the token knows only the one that it was started with, `own`, and no cookie. Others see no token.
+void exchange::pass_token(const std::string& own) {
+    const std::size_t head_bytes = m_replay.find("\r\n\r\n") + 4;
+    std::string head = m_replay.substr(0, head_bytes);
+    if (own.empty()) {
+        const std::vector<std::string>& tokens = m_router.options().access.tokens;
+        for (const std::string& each : tokens) remove_token(head, each);
+        if (!m_sent_token.empty() && std::ranges::count(tokens, m_sent_token) == 0) remove_token(head, m_sent_token);
+    } else if (!m_sent_token.empty()) {
+        if (own != m_sent_token) head = with_other_token(head, std::exchange(m_sent_token, own), own);
+        if (header_value(head, "authorization", ",").empty() && (m_admitted.has_login || find_token(head, {&own, 1}) == nullptr))
+            insert_fields(head, concat({"Authorization: Bearer ", own, crlf}));
+    }
+    m_replay.replace(0, head_bytes, head);
 }
 
 bool exchange::forward_request() {
@@ -373,10 +383,9 @@ std::string exchange::checked_head(std::string_view response_head) const {
 
 void exchange::check_prefix(std::string_view response_head) {
     const route_options& options = m_router.options();
-    if (options.access.keeps_prefix) check_cookie_paths(options.app, m_held, options.access.prefix, false);
+    if (options.access.keeps_prefix) confine_cookies(m_held, options.access.prefix, false);
     if (m_admitted.prefix.empty()) return;
-    // Libraries such as requests refuse to look up a cookie that has two paths.
-    check_cookie_paths(options.app, m_held, m_admitted.prefix, m_is_browser);
+    confine_cookies(m_held, m_admitted.prefix, true);
     const std::string location = header_value(response_head, "location", ",");
     if (const std::size_t path = start_of_own_path(location, m_host); path != std::string::npos)
         check_redirection(options.app, location.substr(path), m_admitted.prefix, m_repeats_prefix);
@@ -406,7 +415,7 @@ void exchange::deliver_response() {
 bool exchange::check_end() {
     upstream& replica = *m_ticket.replica();
     if (!m_is_answered) {
-        if (!replica.is_silent() || !(replica.is_lost() || (m_is_repeatable && m_router.has_usable_replica()))) return false;
+        if (!replica.is_lost()) return false;
         on_replica_failure();
         return true;
     }
@@ -425,9 +434,37 @@ void exchange::on_replica_failure(bool is_unprocessed) {
     if (m_client.has_ended() && m_connection->has_ended() && !m_connection->is_cut()) return end(outcome::close);
     m_ticket.replica()->close_idle();
     if (m_is_reused) m_ticket.replica()->note_stale_connection();
-    const bool is_safe =
-        m_is_repeatable || (m_can_retry && (is_unprocessed || m_connection->why_refused() == channel::refusal::unprocessed));
-    if (!is_safe || m_retries == max_retries) return fail(502, "the app did not finish its response; see peerd app logs");
+    // A program that closes a kept connection without reading from it resets it.
+    const bool is_unread =
+        m_is_reused && m_is_repeatable && !m_facts.has_body && m_connection->is_cut() && m_status == 0 && m_connection->input().empty();
+    const bool is_refused = m_can_retry && (is_unprocessed || m_connection->why_refused() == channel::refusal::unprocessed);
+    if ((is_unread || is_refused) && m_retries < max_retries) return retry();
+    if (!m_is_repeatable || m_was_repeated) return fail(502, unfinished_response);
+    abort_connection();
+    m_suspects_death = true;
+    m_deadline = now() + dying_time;
+}
+
+/// A handler that raises drops its connection too, but its program still accepts others.
+bool exchange::check_for_death() {
+    upstream& replica = *m_ticket.replica();
+    if (!m_probe && now() >= m_deadline) {
+        m_probe = replica.connect_to_process(m_owner);
+        m_deadline = now() + max_probe_time;
+    }
+    const bool has_moved = m_probe && m_probe->transfer(), accepts = m_probe && m_probe->is_established();
+    if (!m_probe || (!accepts && !m_probe->has_failed() && now() < m_deadline)) {
+        m_owner.wake_by(m_deadline);
+        return has_moved;
+    }
+    m_was_repeated = !accepts && (m_probe->has_failed() || !replica.is_usable());
+    m_suspects_death = false;
+    m_probe.reset();
+    m_was_repeated ? retry() : fail(502, unfinished_response);
+    return true;
+}
+
+void exchange::retry() {
     ++m_retries;
     ++m_router.counts().retries;
     abort_connection();
@@ -517,6 +554,7 @@ void exchange::count() noexcept try {
 void exchange::end(outcome result) noexcept {
     count();
     abort_connection();
+    m_probe.reset();
     m_meter.reset();
     m_ticket.release();
     m_outcome = result;

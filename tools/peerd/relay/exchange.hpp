@@ -1,4 +1,4 @@
-// Carries one request to a replica and its response back, and retries it while that is safe.
+// Carries one request to a replica and its response back, and repeats it only if it has not run, or once if its replica has died.
 #pragma once
 
 #include <peerd/relay/body_preview.hpp>
@@ -39,6 +39,7 @@ private:
     void connect_to(upstream& replica);
     void on_connection_failure(upstream& replica);
     void on_connected(upstream& replica);
+    void pass_token(const std::string& own);
     bool forward_request();
     bool forward_response();
     bool read_response_head();
@@ -49,6 +50,8 @@ private:
     void deliver_response();
     bool check_end();
     void on_replica_failure(bool is_unprocessed = false);
+    bool check_for_death();
+    void retry();
 
     void become_tunnel(bool is_both_ways) noexcept;
     void count() noexcept;
@@ -71,6 +74,7 @@ private:
     std::unique_ptr<message_reader> m_request;
     std::unique_ptr<message_reader> m_response;
     std::unique_ptr<channel> m_connection;
+    std::unique_ptr<channel> m_probe;  // of check_for_death
     std::unique_ptr<body_preview> m_preview;
     std::unique_ptr<token_meter> m_meter;
     std::unique_ptr<request_extras> m_extras;  // may be null
@@ -85,20 +89,21 @@ private:
     std::size_t m_held_head = 0;               // of m_held
     std::uint64_t m_body_bytes = 0;            // of the response
     std::uint64_t m_token_changes = 0;         // as of which the client's token is valid
-    std::string m_shown_token;                 // only once m_admitted has the replica's token instead
+    std::string m_sent_token;                  // the one that m_replay may have
     clock::time_point m_arrival;
     clock::time_point m_last_progress;
-    clock::time_point m_deadline;  // for the preview, then for reaching a replica, and later for holding its response
+    clock::time_point m_deadline;  // for the preview, then for reaching a replica, and later for holding its response or for m_probe
     unsigned m_retries = 0;
     int m_status = 0;  // that the client gets
     int m_grpc_status = -1;
     outcome m_outcome = outcome::undecided;
-    bool m_is_browser = false;       // known only below a prefix
     bool m_is_completion = false;    // a request for generated text
     bool m_is_response_api = false;  // one for OpenAI's /v1/responses
     bool m_is_repeatable = false;    // it may run twice
-    bool m_can_retry = false;        // m_replay has all that was sent
-    bool m_is_http2 = false;         // the request
+    bool m_suspects_death = false;   // its replica has dropped it
+    bool m_was_repeated = false;
+    bool m_can_retry = false;  // m_replay has all that was sent
+    bool m_is_http2 = false;   // the request
     bool m_is_tls = false;
     bool m_is_stream = false;  // m_connection is one of HTTP/2
     bool m_repeats_prefix = false;

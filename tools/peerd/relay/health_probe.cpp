@@ -1,7 +1,6 @@
 #include <peerd/relay/health_probe.hpp>
 
 #include <peerd/relay/http_head.hpp>
-#include <peerd/relay/tls_channel.hpp>
 
 namespace peerd::relaying {
 
@@ -50,15 +49,14 @@ void health_probe::step() {
     finish();
 }
 
-std::string health_probe::request_name() const { return m_is_grpc ? "gRPC's health check" : "GET " + m_check.path; }
+std::string health_probe::request_name() const { return m_is_grpc ? "gRPC's health check" : m_check.method + " " + m_check.path; }
 
 std::string health_probe::request() const {
-    if (m_tried == program_protocol::tls) return tls_client_hello();
     const std::string host = m_check.host.empty() ? concat({"127.0.0.1:", m_check.port}) : m_check.host;
     const std::string fields =
         concat({" HTTP/1.1\r\nHost: ", host, crlf, m_check.fields, "User-Agent: peerd-health",
                 m_check.token.empty() ? "" : "\r\nAuthorization: Bearer ", m_check.token, "\r\nConnection: close\r\n"});
-    if (!m_is_grpc) return concat({"GET ", m_check.path, fields, crlf});
+    if (!m_is_grpc) return concat({m_check.method, " ", m_check.path, fields, crlf});
     std::string_view service = m_check.path;
     take_until(service, '?');
     const std::string body = grpc_health_request(service);
@@ -80,22 +78,9 @@ bool health_probe::advance() {
         m_connection->send(request());
     }
     has_moved |= m_connection->transfer();
-    if (m_result && !m_connection->input().empty()) read_response();
+    if (m_result && !m_connection->input().empty()) m_is_grpc ? read_grpc_response() : read_status();
     if (!m_result) m_connection->consume(m_connection->input().size());  // closing early would fill the program's log with errors
     return has_moved;
-}
-
-void health_probe::read_response() {
-    const std::string_view input = m_connection->input();
-    if (m_tried == program_protocol::tls) {
-        report(request_name() + " found a program that speaks TLS", is_tls_record(input) ? m_tried : program_protocol::unknown);
-        finish();
-    } else if (m_tried == program_protocol::http1 && (is_tls_record(input) || input[0] == 0)) {
-        report(request_name() + " got a response that is not HTTP/1.1", program_protocol::unknown);
-        finish();
-    } else {
-        m_is_grpc ? read_grpc_response() : read_status();
-    }
 }
 
 void health_probe::read_status() {
@@ -103,11 +88,13 @@ void health_probe::read_status() {
     while (m_result) {
         const std::string_view input = m_connection->input();
         const std::string_view status = input.substr(std::min(input.size(), shortest.size() - 3), 3);
-        if (!response_prefix.starts_with(input.substr(0, response_prefix.size())) || status.find_first_not_of("0123456789") != status.npos)
-            return report(request_name() + " got a response that is not HTTP", program_protocol::other);
+        if (!response_prefix.starts_with(input.substr(0, response_prefix.size())) ||
+            status.find_first_not_of("0123456789") != status.npos) {
+            report(request_name() + " got a response that is not HTTP");
+            return finish();
+        }
         if (status.size() < 3) return;
         if (status[0] == '2') return report({}, m_tried);
-        if (status[0] == '3') return report({}, m_tried, std::stoi(std::string(status)));
         if (status[0] != '1') return report(concat({request_name(), " got status ", status}), m_tried, std::stoi(std::string(status)));
         const std::size_t end = input.find("\r\n\r\n");
         if (end == std::string_view::npos) return;

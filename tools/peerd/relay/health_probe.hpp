@@ -26,7 +26,6 @@ private:
     bool advance();
     std::string request() const;
     std::string request_name() const;
-    void read_response();
     void read_status();
     void read_grpc_response();
     void report(std::string complaint, program_protocol protocol = program_protocol::unknown, int status = 0);

@@ -39,21 +39,6 @@ bool has_prefix(std::string_view target, std::string_view prefix) noexcept {
     return target.starts_with(prefix) && (target.size() == prefix.size() || target.find_first_of("/?#", prefix.size()) == prefix.size());
 }
 
-protocol protocol_of(std::string_view input) {
-    constexpr std::string_view http2_preface = "PRI * HTTP/2.0\r\n";
-    if (input.starts_with(http2_preface)) return protocol::http2;
-    if (input.size() > 4 && http2_preface.starts_with(input)) return protocol::likely_http;
-    input.remove_prefix(std::min(input.size(), input.find_first_not_of("\r\n \t")));
-    for (const std::string_view start : {"GET /", "POST /", "PUT /", "HEAD /", "DELETE /", "PATCH /", "OPTIONS /"}) {
-        if (input.starts_with(start)) return protocol::http;
-        if (start.starts_with(input)) return protocol::likely_http;
-    }
-    if (!covey::http::detail::is_token(input.substr(0, input.find_first_of("\r\n \t")))) return protocol::other;
-    const std::size_t end = input.find('\n');
-    if (input.substr(0, end).find(response_prefix) != std::string_view::npos) return protocol::http;
-    return end != std::string_view::npos ? protocol::other : protocol::likely_other;
-}
-
 std::string_view target_of(std::string_view request_head) noexcept {
     take_until(request_head, ' ');
     return take_until(request_head, ' ');
@@ -88,13 +73,19 @@ std::string cookie_value(std::string_view head, std::string_view name) {
 }
 
 std::string forwarded_head(std::string_view head, const message_head& facts, const client_origin& origin, std::string_view prefix,
-                           bool closes) {
-    std::string out, clients;
+                           bool closes, std::span<const ip_network> proxies) {
+    std::string out;
     out.reserve(head.size() + origin.host.size() + 64);
-    if (!facts.has_hop_fields && !facts.has_forwarded_for && !origin.is_tls && prefix.empty()) {
+    if (!facts.has_hop_fields && !facts.has_forwarding_fields && !origin.is_tls && prefix.empty()) {
         out += head.substr(0, head.size() - crlf.size());
     } else {
         const std::string connection = facts.has_hop_fields ? header_value(head, "connection", ",") : std::string();
+        const auto is_claim = [&, is_trusted = is_trusted_proxy(origin.host, proxies)](const field_cursor& field) {
+            const forwarding kind = forwarding_of(field.name);
+            const bool is_replaced =
+                (origin.is_tls && field.is_any_of({"x-forwarded-proto"})) || (!prefix.empty() && field.is_any_of({"x-forwarded-prefix"}));
+            return kind == forwarding::client || (kind == forwarding::other && (!is_trusted || is_replaced));
+        };
         field_cursor field(head);
         out.append(field.line).append(crlf);
         const std::size_t path = out.find(' ') + 1;
@@ -104,10 +95,7 @@ std::string forwarded_head(std::string_view head, const message_head& facts, con
                 // HTTP/2 in a tunnel would pass the gateway's checks and routing.
                 if (closes || has_member(field.value, "h2c")) continue;
                 out.append(field.line).append(has_member(connection, "upgrade") ? "\r\nConnection: Upgrade\r\n" : "\r\n");
-            } else if (field.is_any_of({forwarded_for})) {
-                if (!field.value.empty()) clients.append(field.value).append(", ");
-            } else if (!is_hop_field(field, connection) && !(origin.is_tls && field.is_any_of({"x-forwarded-proto"})) &&
-                       !(!prefix.empty() && field.is_any_of({"x-forwarded-prefix"}))) {
+            } else if (!is_hop_field(field, connection) && !is_claim(field)) {
                 out.append(field.line).append(crlf);
             }
         }
@@ -115,7 +103,10 @@ std::string forwarded_head(std::string_view head, const message_head& facts, con
         if (!prefix.empty()) append_field(out, "X-Forwarded-Prefix", prefix);
     }
     if (closes || (!facts.is_http_11 && facts.keep_alive)) append_field(out, "Connection", closes ? "close" : "keep-alive");
-    out.append(forwarded_for).append(": ").append(clients).append(origin.host).append("\r\n\r\n");
+    const std::string client = client_address(head, origin.host, proxies);
+    append_field(out, forwarded_for, client);
+    if (!proxies.empty()) append_field(out, "X-Real-IP", client);
+    out += crlf;
     return out;
 }
 

@@ -1,7 +1,8 @@
-// Recognizes HTTP, and inspects and rewrites the heads that message_reader has accepted.
+// Inspects and rewrites the heads that message_reader has accepted.
 #pragma once
 
 #include <peerd/relay/message_reader.hpp>
+#include <peerd/relay/trusted_proxies.hpp>
 
 #include <covey/http/impl/text.hpp>
 
@@ -21,15 +22,11 @@ inline constexpr std::string_view forwarded_for = "X-Forwarded-For";
 /// Every response starts with this.
 inline constexpr std::string_view response_prefix = "HTTP/1.";
 
-enum class protocol : std::uint8_t {
-    http,
-    http2,
-    other,
-    likely_http,   ///< so far it is the beginning of a common method
-    likely_other,  ///< an unfinished line of other text
-};
-/// Judges the first bytes of a connection. A malformed request counts as HTTP, so that it is refused.
-protocol protocol_of(std::string_view input);
+/// For access_rules::is_mixed. Takes the first bytes of a connection, of which there is at least one.
+inline bool begins_as_http(std::string_view input) noexcept {
+    const std::size_t end = input.find('\n');
+    return input[0] >= 'A' && input[0] <= 'Z' && (end == input.npos || input.substr(0, end).find(" HTTP/") != input.npos);
+}
 
 std::string_view target_of(std::string_view request_head) noexcept;
 /// Returns the joined values of all headers of that name.
@@ -106,9 +103,10 @@ struct client_origin {
 
 // These two leave out the fields that concern one connection (RFC 9110, section 7.6.1).
 
-/// Returns a request's head for the replica, with the client's origin and without `prefix` in its path.
+/// Returns a request's head for the replica, with the client's origin and without `prefix` in its path. What the request
+/// says about its origin counts only if it comes from one of the `proxies`.
 std::string forwarded_head(std::string_view head, const message_head& facts, const client_origin& origin, std::string_view prefix,
-                           bool closes);
+                           bool closes, std::span<const ip_network> proxies = {});
 /// Appends a response's head for the client. `connection`: the value of that field, if any. Redirections to `host` get `prefix`.
 void append_returned_head(std::string& out, std::string_view head, std::string_view connection, std::string_view prefix,
                           std::string_view host);

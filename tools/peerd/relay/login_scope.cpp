@@ -29,8 +29,6 @@ bool may_use_login(std::string_view head, const access_rules& rules) {
     const std::string origin = header_value(head, "origin", ",");
     if (origin.empty()) return site.empty() || site == "none" || opens_whole_page(head);
     if (!site.empty() && header_value(head, "sec-fetch-mode", ",") != "websocket") return false;  // whose scheme is never the page's
-    // The form of any page whose HTML forbids a Referer. Only the program's own check of its forms can tell whose it is.
-    if (origin == "null") return rules.has_own_login && head.starts_with("POST ");
     const auto is_at = [&](const char* header) { return origin.ends_with(concat({"://", header_value(head, header, ",")})); };
     return is_at("host") || is_at("x-forwarded-host");
 }

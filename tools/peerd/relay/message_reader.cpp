@@ -144,7 +144,7 @@ private:
             refuse({400, "the only supported Transfer-Encoding is chunked, with HTTP/1.1", true});
         if (which == field::host) ++m_hosts;
         m_head.has_upgrade |= which == field::upgrade;
-        m_head.has_forwarded_for |= equal_ignoring_case({name.data(), name.size()}, forwarded_for);
+        m_head.has_forwarding_fields |= IsRequest && forwarding_of({name.data(), name.size()}) != forwarding::none;
     }
 
     void on_chunk_header_impl(std::uint64_t size, text, code&) override {

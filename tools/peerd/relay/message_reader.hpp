@@ -20,7 +20,7 @@ struct message_head {
     bool has_body = false;
     bool has_length = false;
     bool ends_with_connection = false;
-    bool has_forwarded_for = false;
+    bool has_forwarding_fields = false;
     bool has_upgrade = false;
     bool has_hop_fields = false;  ///< fields that concern only this connection
     bool is_grpc = false;

@@ -2,7 +2,6 @@
 
 #include <peerd/relay/health_probe.hpp>
 #include <peerd/relay/hop_server.hpp>
-#include <peerd/relay/prefix_checks.hpp>
 #include <peerd/relay/response_checks.hpp>
 #include <peerd/relay/shared_port.hpp>
 #include <peerd/relay/token_meter.hpp>
@@ -28,7 +27,6 @@ struct relaying::engine {
 using relay_lock = relaying::reactor::lock;
 
 void remove_app_metrics(const std::string& app) {
-    relaying::forget_prefix_warnings(app);
     relaying::forget_response_warnings(app);
     relaying::token_metrics::remove(app);
     relaying::request_metrics::remove(app);
@@ -133,9 +131,9 @@ covey::task<health_result> app_relay::probe(health_check check) {
         co_return health_result{"the health check's token has a control character"};
     if (check.path.starts_with(grpc_health_path)) check.protocol = program_protocol::http2;
     m_engine->loop.start();
-    // HTTP/1.1 comes first, because a server logs each of the others as an error.
+    // HTTP/1.1 comes first, because a server logs the other as an error.
     std::optional<health_result> first;
-    for (const program_protocol tried : {program_protocol::http1, program_protocol::http2, program_protocol::tls}) {
+    for (const program_protocol tried : {program_protocol::http1, program_protocol::http2}) {
         if (check.protocol != program_protocol::unknown && check.protocol != tried) continue;
         const auto result = std::make_shared<relaying::probe_result>();
         {
@@ -146,7 +144,7 @@ covey::task<health_result> app_relay::probe(health_check check) {
         const health_result& found = result->found;
         if (found.protocol == tried || found.complaint.empty()) co_return found;
         if (!first) first = found;
-        if (!found.has_connected || found.has_timed_out || found.protocol == program_protocol::other) break;
+        if (!found.has_connected || found.has_timed_out) break;
     }
     co_return first.value_or(health_result{"this peerd was built without nghttp2, which gRPC needs (Debian: libnghttp2-dev)"});
 }

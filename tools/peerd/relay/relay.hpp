@@ -84,8 +84,6 @@ struct port_load {
     std::uint64_t failures = 0;            ///< requests that the relay answered with 502 or 503, or had to cut off
     double request_seconds = 0;            ///< integral of in_flight + waiting; its slope is the mean concurrency
     std::chrono::milliseconds idle_for{};  ///< since the last request ended, or else since `listen`; 0 while there is one
-    bool is_opaque = false;                ///< the program is known to speak TLS, or another protocol than HTTP
-    bool has_refused_token = false;        ///< it has answered 401 to the token that stands for a login, since the last new replica
     std::vector<replica_load> replicas;    ///< including removed ones that still have requests
 };
 
@@ -124,14 +122,15 @@ inline constexpr std::string_view grpc_health_path = "/grpc.health.v1.Health/Che
 
 struct health_check {
     std::uint16_t port = 0;  ///< at 127.0.0.1
-    std::string path;        ///< GET must give a status of 200 to 399; empty: accepting a connection is enough
+    std::string path;        ///< the request must get a status of 200 to 299; empty: accepting a connection is enough
     std::string token;       ///< sent as a bearer token unless empty
     std::chrono::milliseconds timeout = std::chrono::seconds(2);
-    program_protocol protocol = program_protocol::http1;  ///< unknown: find it out
+    program_protocol protocol = program_protocol::http1;  ///< unknown: HTTP/1.1, and then HTTP/2
     bool prefers_grpc = false;                            ///< a program that speaks only HTTP/2 gets gRPC's check instead of `path`
 
     std::string host{};    ///< for the Host header; empty: the replica's own address
     std::string fields{};  ///< further whole lines of the request
+    std::string method = "GET";
 };
 
 struct health_result {

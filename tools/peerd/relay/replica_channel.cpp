@@ -42,10 +42,15 @@ bool replica_channel::is_established() {
 void replica_channel::on_received(std::string_view bytes) {
     m_is_upgraded = m_is_upgraded || bytes.starts_with("HTTP/1.1 101 ");
     if (bytes.starts_with("HTTP/1.")) {
+        m_has_responded = true;
         m_stream.reset();
         if (m_is_upgraded || begins_event_stream(bytes)) m_stream.emplace(m_port);
     }
-    if (bytes.empty() && forced_stops(m_port) != m_forced_stops && !m_is_upgraded && !m_target->facts.is_opaque()) return fail();
+    if (bytes.empty() && !m_is_upgraded && m_target->facts.protocol != program_protocol::tcp) {
+        // A program that has closed a kept connection before a request arrived has cut that request, as if by a reset.
+        if (forced_stops(m_port) != m_forced_stops || (m_awaits_response && has_unacknowledged_bytes())) return fail();
+    }
+    m_awaits_response = false;
     channel::on_received(bytes);
 }
 

@@ -24,6 +24,10 @@ public:
     ~replica_channel() override { leave_queue(); }
 
     bool is_established() override;
+    void send(std::string_view bytes) override {
+        m_awaits_response = m_has_responded;
+        channel::send(bytes);
+    }
     const replica_facts* facts() const noexcept override { return &m_target->facts; }
 
 private:
@@ -36,6 +40,8 @@ private:
     std::optional<queue::iterator> m_entry;
     unsigned m_forced_stops;  // of its port, when it was made
     bool m_is_upgraded = false;
+    bool m_has_responded = false;    // in HTTP/1
+    bool m_awaits_response = false;  // a further one
     std::optional<open_stream> m_stream;
     unsigned m_attempts = 0;
     clock::time_point m_next_attempt;

@@ -6,15 +6,12 @@
 
 namespace peerd {
 
-/// The first that a program has answered. Daemons exchange these numbers: never renumber.
-enum class program_protocol : std::uint8_t { unknown, http1, http2, tls, other };
+/// The first that a program has answered, unless its app is declared `tcp`. Daemons exchange these numbers.
+enum class program_protocol : std::uint8_t { unknown, http1, http2, tcp };
 
 struct replica_facts {
-    std::string token{};  ///< the one that its program was started with
+    std::string token{};  ///< the one that its program was started with; empty: it must see none
     program_protocol protocol = program_protocol::unknown;
-
-    /// Returns true if the gateway cannot read its requests.
-    bool is_opaque() const noexcept { return protocol >= program_protocol::tls; }
 };
 
 }  // namespace peerd

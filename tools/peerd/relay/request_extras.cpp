@@ -22,38 +22,19 @@ std::string new_session_cookie() {
     return covey::util::to_hex(random[0], 16) + covey::util::to_hex(random[1], 16);
 }
 
-/// A program that checks the token itself does not know the cookie.
-bool needs_added_token(const admission& admitted, std::string_view head) {
-    return admitted.has_login && !admitted.app->options().access.has_own_login && header_value(head, "authorization", ",").empty();
-}
-
 }  // namespace
 
 std::unique_ptr<request_extras> request_extras::create(const admission& admitted, router::ticket& ticket, std::string_view head,
-                                                       std::string_view peer, std::string& forwarded) {
+                                                       std::string_view peer) {
     const route_options& options = admitted.app->options();
     const access_rules& rules = options.access;
-    remove_logins(forwarded);
-    if (rules.has_own_login && !admitted.token.empty()) {
-        for (const std::string& each : rules.tokens) remove_token(forwarded, each);
-    }
-    if (needs_added_token(admitted, head)) insert_fields(forwarded, concat({"Authorization: Bearer ", admitted.token, crlf}));
     const bool is_plain =
         !admitted.app->key().has_sessions() && !admitted.has_login && rules.origins.empty() && !rules.keeps_prefix && !options.logs_access;
-    if (is_plain && rules.trusted_proxies.empty()) return nullptr;
-    const std::string client = client_address(head, peer, rules.trusted_proxies);
-    if (!rules.trusted_proxies.empty()) {
-        set_client_fields(forwarded, client);
-        if (!is_trusted_proxy(peer, rules.trusted_proxies)) remove_proxy_fields(forwarded, rules.needs_tls);
-    }
-    return is_plain ? nullptr : std::make_unique<request_extras>(admitted, ticket, head, client);
+    return is_plain ? nullptr : std::make_unique<request_extras>(admitted, ticket, head, client_address(head, peer, rules.trusted_proxies));
 }
 
 request_extras::request_extras(const admission& admitted, router::ticket& ticket, std::string_view head, std::string_view client)
-    : m_router(*admitted.app),
-      m_ticket(ticket),
-      m_added_fields(admitted.added_fields),
-      m_has_added_token(needs_added_token(admitted, head)) {
+    : m_router(*admitted.app), m_ticket(ticket), m_added_fields(admitted.added_fields) {
     const access_rules& rules = m_router.options().access;
     if (admitted.has_login) m_login.emplace(head, rules, !admitted.added_fields.empty());
     if (!rules.origins.empty()) m_origin = allowed_origin(head, rules);
@@ -70,7 +51,6 @@ void request_extras::edit_response(std::string& head) {
     if (m_origin) set_cors_fields(head, *m_origin);
     insert_fields(head, m_added_fields);
     if (m_login) m_login->edit_response(head, rules);
-    if (m_has_added_token && target_of(head) == "401") m_router.note_refused_token();
     if (m_wants_cookie && !key.own_cookie().empty()) insert_fields(head, set_cookie_field(key.own_cookie(), new_session_cookie(), rules));
     if (m_is_at_kept_root) {
         const std::string location = header_value(head, "location", ",");

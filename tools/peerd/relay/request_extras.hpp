@@ -8,9 +8,9 @@ namespace peerd::relaying {
 
 class request_extras {
 public:
-    /// Returns null if the request needs none. `forwarded`: the head for the replica, which it may change.
+    /// Returns null if the request needs none.
     static std::unique_ptr<request_extras> create(const admission& admitted, router::ticket& ticket, std::string_view head,
-                                                  std::string_view peer, std::string& forwarded);
+                                                  std::string_view peer);
     request_extras(const admission& admitted, router::ticket& ticket, std::string_view head, std::string_view client);
 
     /// Takes the head of the replica's final response, and changes it for the client.
@@ -31,7 +31,6 @@ private:
     std::string m_description;            // for the access log
     std::string m_body;                   // its beginning, while that may issue a key
     std::optional<login_scope> m_login;
-    bool m_has_added_token;
     bool m_reads_body = false;
     bool m_wants_cookie = false;
     bool m_is_at_kept_root = false;

@@ -12,6 +12,8 @@ namespace {
 struct response_findings {
     bool has_accepted_work = false;
     bool leaves_gateway = false;
+    bool has_prefixed_redirection = false;
+    bool may_ignore_prefix = false;
 };
 
 struct response_findings_table {
@@ -59,7 +61,43 @@ std::string corrected_url(std::string_view url, const answered_request& request)
     return {};
 }
 
+/// Returns the part of a Set-Cookie value that is its path. The last attribute counts (RFC 6265, section 5.3).
+std::string_view path_of_cookie(std::string_view cookie) {
+    std::string_view path;
+    take_until(cookie, ';');
+    while (!cookie.empty()) {
+        std::string_view attribute = take_until(cookie, ';');
+        if (equal_ignoring_case(trimmed(take_until(attribute, '=')), "path")) path = trimmed(attribute);
+    }
+    return path;
+}
+
 }  // namespace
+
+void confine_cookies(std::string& head, std::string_view prefix, bool is_stripped) {
+    field_cursor field(head);
+    std::string out = concat({field.line, crlf});
+    while (field.next()) {
+        // Browsers refuse a cookie of that kind with another path than "/".
+        const bool may_move = field.is_any_of({"set-cookie"}) && !field.value.starts_with("__Host-") && prefix.find(';') == prefix.npos;
+        const std::string_view path = may_move ? path_of_cookie(field.value) : std::string_view();
+        const bool is_wider = is_stripped ? path == "/" : has_prefix(prefix, path.substr(0, path.find_last_not_of('/') + 1));
+        if (!path.starts_with('/') || has_prefix(path, prefix) || !(is_wider || is_stripped)) {
+            out.append(field.line).append(crlf);
+            continue;
+        }
+        const auto at = static_cast<std::size_t>(path.data() - field.value.data());
+        append_field(out, field.name, concat({field.value.substr(0, at), prefix, field.value.substr(at + (is_wider ? path.size() : 0))}));
+    }
+    head = std::move(out.append(crlf));
+}
+
+void check_redirection(std::string_view app, std::string_view target, std::string_view prefix, bool repeats_prefix) {
+    const bool is_prefixed = has_prefix(target, prefix);
+    if (is_prefixed) note_finding(app, &response_findings::has_prefixed_redirection);
+    if (!is_prefixed || (repeats_prefix && !has_prefix(target.substr(prefix.size()), prefix)))
+        note_finding(app, &response_findings::may_ignore_prefix);
+}
 
 std::string checked_response_head(std::string_view head, const answered_request& request) {
     // A replica is kept for the calls that were spawned through these paths.
@@ -93,6 +131,11 @@ std::vector<std::string> response_warnings(const std::string& app, bool scales_d
         all.emplace_back(
             "the program redirects to its own host name without the gateway's port or https; unless it means another server, "
             "make its redirections relative (nginx: absolute_redirect off)");
+    }
+    if (entry->second.has_prefixed_redirection && entry->second.may_ignore_prefix) {
+        all.emplace_back(
+            "the program seems to have paths of its own that begin with its --prefix, and redirections to them lead to the wrong page; "
+            "choose another prefix, or tell the program its prefix and add --keep-prefix");
     }
     return all;
 }

@@ -19,6 +19,11 @@ struct answered_request {
 inline bool needs_response_check(int status) noexcept { return status == 201 || status == 202 || (status / 100 == 3 && status != 304); }
 /// Returns the response's head, with the gateway's address in place of one at which clients cannot reach the program.
 std::string checked_response_head(std::string_view head, const answered_request& request);
+/// Takes a response's head for the client, and keeps its cookies from the port's other apps. `is_stripped`: the program does not see the
+/// prefix.
+void confine_cookies(std::string& head, std::string_view prefix, bool is_stripped);
+/// Takes the path of a redirection as the program gave it. `repeats_prefix`: the path that the program saw began with the prefix too.
+void check_redirection(std::string_view app, std::string_view target, std::string_view prefix, bool repeats_prefix);
 
 /// `scales_down`: replicas without requests are stopped.
 std::vector<std::string> response_warnings(const std::string& app, bool scales_down);

@@ -97,9 +97,8 @@ void router::set_replicas(const std::vector<replica_address>& replicas) {
         upstream& replica = loop().spawn<upstream>(m_offers, *address, *this);
         m_listed.push_back({&replica, route_hash(id), false, address->only_has_sessions});
         m_sessions.add(route_hash(id), replica);
-        m_has_bare_root = m_has_refused_token = false;
+        m_has_bare_root = false;
         replica.set_secret(address->hop.secret);
-        m_is_opaque = replica.is_opaque();
     }
     wake();
 }
@@ -125,8 +124,6 @@ port_load router::load() {
                      .failures = m_counts.failures,
                      .request_seconds = m_request_seconds,
                      .idle_for = std::chrono::duration_cast<std::chrono::milliseconds>(loop().now() - m_last_change),
-                     .is_opaque = m_is_opaque.value_or(false),
-                     .has_refused_token = m_has_refused_token,
                      .replicas = {}};
     const auto add = [&](const upstream& each) {
         result.replicas.push_back({each.id(), each.in_flight(), each.total_requests(), !each.is_usable()});
@@ -139,12 +136,6 @@ port_load router::load() {
 bool router::has_usable_replica() const noexcept {
     return std::any_of(m_listed.begin(), m_listed.end(),
                        [](const listed_replica& each) { return !each.only_has_sessions && each.replica->is_usable(); });
-}
-
-bool router::may_be_opaque() const noexcept {
-    if (m_listed.empty()) return m_is_opaque.value_or(true);
-    return std::any_of(m_listed.begin(), m_listed.end(),
-                       [](const listed_replica& each) { return each.replica->is_opaque().value_or(true); });
 }
 
 void router::step() {

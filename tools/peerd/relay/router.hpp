@@ -82,11 +82,6 @@ public:
     bool has_bare_root() const noexcept { return m_has_bare_root; }
     void note_bare_root() noexcept { m_has_bare_root = true; }
     /// @}
-    /// See port_load::has_refused_token.
-    void note_refused_token() noexcept { m_has_refused_token = true; }
-    /// Returns false if its replicas, or the last ones that it had, are known to speak HTTP.
-    bool may_be_opaque() const noexcept;
-    void note_replica(const replica_facts& facts) noexcept { m_is_opaque = facts.is_opaque(); }
 
 private:
     struct listed_replica {
@@ -126,14 +121,12 @@ private:
     std::list<activity*> m_owners;  // of all tickets
     request_metrics m_metrics;
     access_log m_log;
-    std::optional<bool> m_is_opaque;  // of the replica that was seen last
     counters m_counts;
     std::uint64_t m_total_requests = 0;
     std::uint64_t m_token_changes = 0;
     double m_request_seconds = 0;
     clock::time_point m_last_change;
     bool m_has_bare_root = false;
-    bool m_has_refused_token = false;
     bool m_is_refusing = false;
     bool m_is_closed = false;
 };

@@ -16,7 +16,7 @@ constexpr std::string_view no_such_model = "no app at this address has that mode
 /// The routes of covey::app name their app, so its callers need know no host name, prefix or model.
 constexpr std::string_view functions_path = "/covey/";
 constexpr std::string_view foreign_page =
-    "the login does not count for a page that has another origin or hides its origin; see peerd deploy --cors-origin and --own-login";
+    "the login does not count for a page that has another origin or hides its origin; use HTTPS, or see peerd deploy --cors-origin";
 
 }  // namespace
 
@@ -79,8 +79,7 @@ struct shared_port::request {
         }
         const std::string_view own_path = path.substr(passed.prefix.size());
         passed.is_anonymous = true;
-        const bool needs_http = rules.needs_tls || rules.has_selector() || !rules.public_paths.empty();
-        if (head.empty() ? !needs_http && app.may_be_opaque() : rules.is_public(own_path.empty() ? "/" : own_path)) return passed;
+        if (rules.is_public(own_path.empty() ? "/" : own_path)) return passed;
         if (rules.tokens.empty()) return refuse(503, "the gateway cannot read the app's token; see peerd app list");
         if (!preflight.empty()) return {.response = std::move(preflight), .status = preflight_status};
         return login != nullptr ? refuse(401, foreign_page) : ask_for_token();
@@ -90,7 +89,7 @@ struct shared_port::request {
     /// Also counts a refusal as the app's.
     admission decide(router& app, std::string_view prefix) const {
         admission result = check(app, prefix);
-        if (result.app != nullptr || head.empty()) return result;
+        if (result.app != nullptr) return result;
         const access_rules& rules = app.options().access;
         if (!rules.origins.empty() && result.status != 204) set_cors_fields(result.response, allowed_origin(head, rules));
         if (app.options().logs_access)
@@ -103,7 +102,6 @@ struct shared_port::request {
 
     /// Completes a response that the gateway gives for several apps. A page may read it if one of them allows that.
     admission with_cors(admission own, const std::vector<router*>& apps) const {
-        if (head.empty()) return own;
         std::optional<std::string> allowed;
         for (router* const each : apps) {
             const access_rules& rules = each->options().access;
@@ -182,9 +180,12 @@ admission shared_port::admit(std::string_view head, const message_head& facts, c
     return result;
 }
 
-admission shared_port::admit_tunnel(const client_origin& origin) {
-    const message_head facts;
-    return choose({{}, facts, origin, {}, {}}, "");
+router* shared_port::find_tunnel(std::string_view input) const {
+    const auto found = std::ranges::find_if(m_apps, [input](const router* each) {
+        const access_rules& rules = each->options().access;
+        return !each->is_closed() && !rules.needs_token && (rules.is_tcp || (rules.is_mixed && !input.empty() && !begins_as_http(input)));
+    });
+    return found != m_apps.end() ? *found : nullptr;
 }
 
 admission shared_port::choose(const request& asked, std::optional<std::string_view> model) {
@@ -216,7 +217,7 @@ admission shared_port::choose_by_model(const request& asked, std::optional<std::
     }
     if (!model && asked.facts.has_body && !asked.facts.is_grpc) return {.needs_model = true};
     const std::string wanted = model.value_or("").empty() ? query_value(asked.query, "model") : std::string(model.value_or(""));
-    router* fallback = wanted.empty() && m_candidates.size() == 1 && !asked.head.empty() ? m_candidates[0] : nullptr;
+    router* fallback = wanted.empty() && m_candidates.size() == 1 ? m_candidates[0] : nullptr;
     for (router* const each : m_candidates) {
         const std::vector<std::string>& models = each->options().access.models;
         if (std::find(models.begin(), models.end(), wanted) != models.end()) return asked.decide(*each);

@@ -45,8 +45,8 @@ public:
     const tls_server* tls();
     /// `model`: what the body names, once it has been asked for.
     admission admit(std::string_view head, const message_head& facts, const client_origin& origin, std::optional<std::string_view> model);
-    /// Decides on a connection that is not HTTP.
-    admission admit_tunnel(const client_origin& origin);
+    /// Returns the app to which a connection with these first bytes is tunnelled, or null.
+    router* find_tunnel(std::string_view input) const;
 
 private:
     struct request;

@@ -1,5 +1,7 @@
 #include <peerd/relay/sockets.hpp>
 
+#include <peerd/relay/replica_keys.hpp>
+
 #include <algorithm>
 #include <cerrno>
 #include <system_error>
@@ -63,16 +65,18 @@ std::size_t max_descriptors() {
     return count;
 }
 
-}  // namespace
-
-descriptor dial(const std::string& address) {
+descriptor dial_with_key(const std::string& address, const std::string& key) {
     const parsed_address to = parse_address(address);
     descriptor opened = to ? open_socket(*to) : descriptor();
+    set_tcp_key(opened.get(), key);
     if (opened && connect(opened.get(), to->ai_addr, to->ai_addrlen) != 0 && errno != EINPROGRESS) opened.reset();
     return opened;
 }
 
-descriptor dial(std::uint16_t port) { return dial("127.0.0.1:" + std::to_string(port)); }
+}  // namespace
+
+descriptor dial(const std::string& address) { return dial_with_key(address, {}); }
+descriptor dial(std::uint16_t port) { return dial_with_key("127.0.0.1:" + std::to_string(port), replica_key_of(port)); }
 
 void keep_alive(const descriptor& socket, std::chrono::seconds after, std::chrono::seconds interval) {
     set_option(socket, SOL_SOCKET, SO_KEEPALIVE, 1);

@@ -142,17 +142,4 @@ void tls_channel::send_encrypted() {
     if (!m_encrypted.empty()) channel::send(std::exchange(m_encrypted, {}));
 }
 
-std::string tls_client_hello() {
-    const std::unique_ptr<SSL_CTX, void (*)(SSL_CTX*)> context(SSL_CTX_new(TLS_client_method()), SSL_CTX_free);
-    const std::unique_ptr<SSL, void (*)(SSL*)> client(SSL_new(context.get()), SSL_free);
-    if (!client) throw std::bad_alloc();
-    SSL_set_bio(client.get(), BIO_new(BIO_s_mem()), BIO_new(BIO_s_mem()));
-    SSL_connect(client.get());
-    std::string hello(SSL3_RT_MAX_PLAIN_LENGTH, '\0');
-    std::size_t size = 0;
-    BIO_read_ex(SSL_get_wbio(client.get()), hello.data(), hello.size(), &size);
-    ERR_clear_error();
-    return hello.substr(0, size);
-}
-
 }  // namespace peerd::relaying

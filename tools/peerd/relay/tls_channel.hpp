@@ -50,7 +50,5 @@ private:
 
 /// Returns true if these first bytes are those of a TLS handshake or alert.
 inline bool is_tls_record(std::string_view input) noexcept { return input.starts_with('\x16') || input.starts_with('\x15'); }
-/// Returns a client's first message, to find out whether a program speaks TLS.
-std::string tls_client_hello();
 
 }  // namespace peerd::relaying

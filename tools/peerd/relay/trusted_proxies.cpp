@@ -50,7 +50,7 @@ ip_network parse_ip_network(std::string_view text) {
 namespace relaying {
 
 bool is_trusted_proxy(std::string_view peer, std::span<const ip_network> proxies) {
-    const std::optional<ip_bytes> address = parse_ip_address(peer);
+    const std::optional<ip_bytes> address = proxies.empty() ? std::nullopt : parse_ip_address(peer);
     return std::any_of(proxies.begin(), proxies.end(), [&](const ip_network& each) { return address && is_in_network(*address, each); });
 }
 
@@ -67,20 +67,15 @@ std::string client_address(std::string_view head, std::string_view peer, std::sp
     return std::string(peer);
 }
 
-void set_client_fields(std::string& forwarded, std::string_view client) {
+forwarding forwarding_of(std::string_view field_name) noexcept {
     // CGI and WSGI servers may read an underscore as a hyphen.
-    remove_fields(forwarded, [](const field_cursor& field) {
-        std::string name = covey::http::detail::lower_case(field.name);
-        std::replace(name.begin(), name.end(), '_', '-');
-        return name == "x-forwarded-for" || name == "x-real-ip" || name == "forwarded";
-    });
-    insert_fields(forwarded, concat({forwarded_for, ": ", client, "\r\nX-Real-IP: ", client, crlf}));
-}
-
-void remove_proxy_fields(std::string& forwarded, bool is_tls) {
-    remove_fields(forwarded, [is_tls](const field_cursor& field) {
-        return field.is_any_of({"x-forwarded-host", "x-forwarded-port"}) || (!is_tls && field.is_any_of({"x-forwarded-proto"}));
-    });
+    const auto is_same = [](char given, char own) { return given == '_' ? own == '-' : (given | 0x20) == own; };
+    const auto is = [&](std::string_view name) { return std::ranges::equal(field_name, name, is_same); };
+    if (is("x-forwarded-for") || is("x-real-ip") || is("forwarded")) return forwarding::client;
+    constexpr std::string_view family = "x-forwarded";
+    const bool is_other = std::ranges::equal(field_name.substr(0, family.size()), family, is_same) || is("x-client-ip") ||
+                          is("true-client-ip") || is("cf-connecting-ip");
+    return is_other ? forwarding::other : forwarding::none;
 }
 
 }  // namespace relaying

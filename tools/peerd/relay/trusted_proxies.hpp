@@ -24,10 +24,13 @@ namespace relaying {
 std::string client_address(std::string_view head, std::string_view peer, std::span<const ip_network> proxies);
 bool is_trusted_proxy(std::string_view peer, std::span<const ip_network> proxies);
 
-/// Names only `client` in a head for the replica, so that it does not matter which field or entry the program reads.
-void set_client_fields(std::string& forwarded, std::string_view client);
-/// Removes the other fields that a program believes because a proxy sets them. `is_tls`: the gateway has set X-Forwarded-Proto.
-void remove_proxy_fields(std::string& forwarded, bool is_tls);
+/// What a field says that programs believe because proxies set it.
+enum class forwarding : std::uint8_t {
+    none,
+    client,  ///< its address. The gateway replaces these, so that it does not matter which field or entry the program reads
+    other,
+};
+forwarding forwarding_of(std::string_view field_name) noexcept;
 
 }  // namespace relaying
 

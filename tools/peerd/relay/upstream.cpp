@@ -33,7 +33,6 @@ upstream::upstream(reactor& loop, offer_table& offers, const replica_address& ad
 }
 
 void upstream::learn(const replica_facts& facts) noexcept {
-    m_is_opaque = facts.is_opaque();
     m_speaks_http1 |= facts.protocol == program_protocol::http1;
     if (facts.protocol == program_protocol::http2 && !m_speaks_http2.has_value()) m_speaks_http2 = true;
 }

@@ -44,6 +44,10 @@ public:
     std::size_t connections() const noexcept override { return m_requests.size() + m_idle.size() + m_sessions.size(); }
 
     std::unique_ptr<channel> connect(activity& owner);
+    /// The same, but it also reaches a replica on this machine that has been withdrawn.
+    std::unique_ptr<channel> connect_to_process(activity& owner) {
+        return m_offer ? std::make_unique<replica_channel>(owner, local_port()) : connect(owner);
+    }
     /// Returns a stream of an HTTP/2 connection, which it dials unless it has one with room.
     std::unique_ptr<channel> open_stream(activity& owner);
     /// Returns an idle connection, or null. A request that cannot be retried gets one only if keep_alive_policy allows that.
@@ -62,7 +66,6 @@ public:
     void note_stale_connection() noexcept { m_keep_alive.note_closed({}, loop().now()); }
 
     /// What its connections have shown; nothing while that is unknown. @{
-    std::optional<bool> is_opaque() const noexcept { return m_is_opaque; }
     bool speaks_http1() const noexcept { return m_speaks_http1; }
     void set_speaks_http1() noexcept { m_speaks_http1 = true; }
     std::optional<bool> speaks_http2() const noexcept { return m_speaks_http2; }
@@ -99,7 +102,7 @@ private:
     clock::time_point m_last_progress;  // of those
     keep_alive_policy m_keep_alive;
     std::list<shared_connection> m_sessions;
-    std::optional<bool> m_is_opaque, m_speaks_http2;
+    std::optional<bool> m_speaks_http2;
     bool m_speaks_http1 = false;
     bool m_is_ejected = false;
     std::unique_ptr<channel> m_trial;

@@ -115,8 +115,7 @@ class Client:
         try:
             session.shows_notes = shows_notes
             session.send({"op": op, **fields})
-            while (message := session.receive()).get("event") == "warning":  # its remedy is an option that only commands have
-                print(f"peerd: warning: {message['cause']}", file=sys.stderr, flush=True)
+            message = session.receive()
         except BaseException:
             session.close()
             raise

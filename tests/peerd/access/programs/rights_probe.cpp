@@ -144,7 +144,6 @@ struct probe {
         use("peerd::require_unused_volume", require_unused_volume, mine, std::vector<std::string>());
         use("peerd::spans_of_job", spans_of_job, mine, covey::peer_id());
         use("peerd::tell_app_details", tell_app_details, mine);
-        use("peerd::tell_app_contents", tell_app_contents, mine);
         use("peerd::tell_app_version", tell_app_version, mine);
         use("peerd::tell_app_warnings", tell_app_warnings, mine);
         use("peerd::tell_functions_key", tell_functions_key);

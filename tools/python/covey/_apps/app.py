@@ -229,6 +229,7 @@ class App:
         retry_delay: float = 1,
         max_instances: int = 4,
         server: bool | int = False,
+        disposable_files: bool = False,
     ) -> _Decorator: ...
     def function(self, value: Any = None, /, **options: Any) -> Any:
         """Adds a function or class at the top level of a file to the app. `cls` is the same decorator.
@@ -268,6 +269,7 @@ class App:
             retry_delay: The seconds before the first such repetition. They double each time, up to 60.
             max_instances: The instances of a class that a replica keeps. It closes the least recently used one first.
             server: The function starts an HTTP server of its own, at the port in its variable PORT, or at the port given here.
+            disposable_files: Lets an ASGI or WSGI app or a server write to its working directory, which is lost with each replica.
 
         Raises:
             TypeError, ValueError: An option or the function does not fit. The message begins with the file and line.
@@ -351,7 +353,7 @@ _DEFAULTS: dict[str, Any] = {
     **dict.fromkeys(("listen", "token_secret", "schedule", "zone", "gpu_model", "timeout")),
     **dict.fromkeys(("cpus", "gpus", "memory_mib", "min_replicas", "retries"), 0),
     **dict.fromkeys(("secrets", "files", "retry_on"), ()),
-    **dict.fromkeys(("allow_unauthenticated", "asgi", "wsgi", "server"), False),
+    **dict.fromkeys(("allow_unauthenticated", "asgi", "wsgi", "server", "disposable_files"), False),
     "concurrency": 1,
     "idle_timeout": 60,
     "start_timeout": 600,

@@ -95,6 +95,10 @@ class _Plan:
         options |= {"on": "all", "min": 0 if self._is_run else serving.min_replicas, "max": serving.replicas}
         options |= {"concurrency": definition.slots, "idle": serving.idle_timeout, "ready-limit": serving.start_timeout}
         options |= {"secret": [*needs.secrets, KEY_SECRET], "drain-timeout": None if serving.asgi else _DRAIN_S, "stop-grace": STOP_GRACE_S}
+        # The file declares all settings. Only a server of the user's own is kept from the token and from writing to its folder.
+        own_secrets = {each.rpartition("~")[2] for each in needs.secrets}
+        reads_token = not serving.asgi or (serving.token_secret or TOKEN_SECRET).rpartition("~")[2] in own_secrets
+        options |= {"unset": "all", "pass-token": reads_token, "disposable-files": serving.disposable_files or not serving.asgi}
         with _blaming(definition):
             options["files"] = list(self._files())
         if serving.listen is not None and not serving.asgi and serving.replicas > 1:

@@ -152,6 +152,7 @@ class Serving:
     schedule: str | None
     zone: str | None
     server: bool | int
+    disposable_files: bool
 
     def __post_init__(self) -> None:
         minimum = max(check_count("min_replicas", self.min_replicas, 0, 256), 1)
@@ -171,7 +172,8 @@ class Serving:
         self.start_timeout = check_seconds("start_timeout", self.start_timeout, 3600)
         if isinstance(self.listen, bool) or not isinstance(self.listen, int | str | None):
             raise TypeError(f'listen must be a port or "IP:PORT", not {self.listen!r}')
-        for name, kind in (("token_secret", str), ("allow_unauthenticated", bool), ("asgi", bool), ("schedule", str), ("zone", str)):
+        flags = [(name, bool) for name in ("allow_unauthenticated", "asgi", "disposable_files")]
+        for name, kind in (*flags, ("token_secret", str), ("schedule", str), ("zone", str)):
             if (value := getattr(self, name)) is not None and not isinstance(value, kind):
                 raise TypeError(f"{name} must be a {kind.__name__}, not {value!r}")
         if self.listen is None and (self.asgi or self.allow_unauthenticated):

@@ -10,7 +10,6 @@ import time
 from collections.abc import Callable
 
 from .._running import result_of
-from .host import tell_script
 
 _ADVICE = 'let the server listen at os.environ["PORT"], and write server=True'
 
@@ -28,9 +27,9 @@ def _claim(port: int) -> socket.socket:
     return claim
 
 
-def _is_listening(host: str, port: int) -> bool:
+def _is_listening(port: int) -> bool:
     with socket.socket() as probe:
-        return probe.connect_ex((host, port)) == 0
+        return probe.connect_ex(("127.0.0.1", port)) == 0
 
 
 def _copy(source: socket.socket, target: socket.socket) -> None:
@@ -54,13 +53,11 @@ def _join(client: socket.socket, server: socket.socket) -> None:
         back.join()
 
 
-def _relay(own: int, port: int, place: str) -> None:
+def _relay(own: int, port: int) -> None:
     """Listens only while the server does, because that is how the daemon tells that a replica has started or failed."""
     while True:
-        while not _is_listening("127.0.0.1", port):
+        while not _is_listening(port):
             time.sleep(0.05)
-        if _is_listening("127.0.0.2", port):
-            tell_script(f"{place}: other machines can reach port {port} directly, without any token; {_ADVICE}")
         with contextlib.suppress(OSError), socket.create_server(("127.0.0.1", own), backlog=1024) as listener:
             while True:
                 with listener.accept()[0] as client:
@@ -69,13 +66,13 @@ def _relay(own: int, port: int, place: str) -> None:
         time.sleep(1)
 
 
-def serve(start: Callable[[], object], port: int | None, place: str) -> None:
+def serve(start: Callable[[], object], port: int | None) -> None:
     """`start` may return, or serve until the replica ends. Without `port`, the server listens at the replica's own."""
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
     with contextlib.ExitStack() as stack:
         if port:
             stack.enter_context(_claim(port))
-            threading.Thread(target=_relay, args=(int(os.environ["PORT"]), port, place), daemon=True).start()
+            threading.Thread(target=_relay, args=(int(os.environ["PORT"]), port), daemon=True).start()
             os.environ["PORT"] = str(port)
         result_of(start())
         threading.Event().wait()

@@ -79,8 +79,7 @@ def _serve_asgi(definition: Definition) -> None:
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))  # uvicorn raises it again at its end, which would skip Python's own
     more: dict[str, Any] = {"interface": "wsgi"} if definition.serving.wsgi else {}
     application = completed(application) if definition.serving.wsgi else application
-    # A client's own X-Forwarded-Proto reaches the replica, so uvicorn must not trust it.
-    uvicorn.run(application, host="127.0.0.1", port=int(os.environ["PORT"]), log_level="warning", proxy_headers=False, **more)
+    uvicorn.run(application, host="127.0.0.1", port=int(os.environ["PORT"]), log_level="warning", **more)
 
 
 def _serve(definition: Definition, app: str, output: Output | None, is_run: bool) -> None:
@@ -153,7 +152,7 @@ def main() -> None:
             output = Output()
         if server := definition.serving.server:
             _devices.watch(_end_server)
-            own_server.serve(definition.value, None if server is True else server, f"{start['place']}: {name}")
+            own_server.serve(definition.value, None if server is True else server)
         elif definition.serving.asgi:
             _serve_asgi(definition)
         else:
