@@ -96,7 +96,7 @@ def client():
 
 
 def wait_for_job(name, state="ended"):
-    """Returns its state, exit code, reason and losses once it is at least "running", or has "ended"."""
+    """Returns its state, exit code and reason once it is at least "running", or has "ended"."""
     return client().wait_for_job(name, state, MAX_WAIT_S)
 
 

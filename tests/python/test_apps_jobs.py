@@ -58,7 +58,7 @@ def test_a_running_job_gets_a_file_that_is_added(tmp_path):
     job = covey.submit("sh", "-c", text, volumes={"v": volume}, env={"TOP": str(tmp_path)})
     until((tmp_path / "began").exists)
     volume.write("file", b"added ")
-    assert job.wait() == 0 and job.losses() == [] and volume.read("file") == b"added own\n"
+    assert job.wait() == 0 and volume.read("file") == b"added own\n"
 
 
 @pytest.mark.usefixtures("home")

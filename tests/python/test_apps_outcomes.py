@@ -117,7 +117,7 @@ def test_a_failure_has_a_class_a_cause_and_a_remedy():
     with pytest.raises(covey.StartError):
         covey.submit("./missing")
     job = covey.submit("true")
-    assert (job.wait(), job.losses()) == (0, [])
+    assert job.wait() == 0
     with pytest.raises(covey.ConflictError):
         job.commit()
     refused = run(PEERD, "deploy", "--json", write("bad.py", APP.replace('"data"', '"data:ro"')), code=1)
@@ -139,7 +139,7 @@ def test_a_script_learns_and_chooses_what_is_sent(capfd):
     write(".env", "WORD='a b'")
     job = covey.submit("sh", "-c", "echo $WORD", ".env", "app.py", env_file=".env", exclude=[".env"])
     assert job.wait() == 0 and "a b" in job.logs()
-    assert "sends what the arguments name: app.py;" in capfd.readouterr().err
+    assert "sends what the arguments name: app.py\n" in capfd.readouterr().err
 
 
 def test_an_interrupted_run_leaves_no_replica_and_a_usable_client(tmp_path):

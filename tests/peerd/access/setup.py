@@ -129,7 +129,7 @@ def removal():
     assert "void" in Person("thief")("login", unused, code=1)
     cluster.daemons["two"].kill()
     until(lambda: [each["name"] for each in admin.json("members") if each["state"] in ("alive", "suspect")], lambda names: "two" not in names)
-    assert "1 of 3 voters are missing" in admin.result("audit").stderr
+    assert "account remove" in admin("audit")
     cluster.start("two", "up")
     assert_refused()
     # She keeps her things on a new laptop, and the old certificate stays refused.

@@ -2,7 +2,6 @@
 #include "support.hpp"
 
 #include <peerd/apps/gateway_credentials.hpp>
-#include <peerd/bundles/exclusions.hpp>
 
 #include <fuzz/targets/deployment.hpp>
 
@@ -39,9 +38,9 @@ TEST_CASE("a version 1 bundle opens, and none may leave the job's folder") {
     CHECK(manifest.blobs().size() == 4);
     CHECK(manifest.files.at(1).offset == 3);
     nlohmann::json expected = nlohmann::json::parse(stored.substr(peerd::bundle_manifest::magic.size()));
-    expected.update({{"version", 3}, {"command", ""}, {"directory", ""}, {"base", true}});
+    expected.update({{"version", 4}, {"command", ""}, {"directory", ""}, {"base", true}});
     CHECK(manifest.encode().substr(peerd::bundle_manifest::magic.size()) == expected.dump());
-    CHECK_THROWS_WITH(peerd::bundle_manifest::decode(replaced(stored, "\"version\":1", "\"version\":4")), Contains("upgrade"));
+    CHECK_THROWS_WITH(peerd::bundle_manifest::decode(replaced(stored, "\"version\":1", "\"version\":5")), Contains("upgrade"));
     for (const char* const path : {"../x", "/etc/x", "a/../../x", "", ".", "a//b", "a\\u0000b"}) {
         for (const char* const field : {"data/run.sh", "libw.so", "app"})
             CHECK_THROWS_WITH(peerd::bundle_manifest::decode(replaced(stored, field, path)), Contains("invalid bundle"));
@@ -55,7 +54,7 @@ TEST_CASE("a version 2 bundle opens") {
     CHECK(manifest.command == "/covey-env/pip-1/bin/python");
     CHECK(manifest.directory == "/srv");
     CHECK_FALSE(manifest.has_base);
-    CHECK(manifest.encode() == replaced(stored, "\"version\":2", "\"version\":3"));
+    CHECK(manifest.encode() == replaced(stored, "\"version\":2", "\"version\":4"));
     CHECK_THROWS_WITH(peerd::bundle_manifest::decode(replaced(stored, "/srv", "srv")), Contains("not absolute"));
 }
 
@@ -67,7 +66,7 @@ TEST_CASE("a version 3 bundle opens") {
     CHECK(manifest.named.at(0).path == "../app.js");
     CHECK((manifest.place.path == "/usr/bin/node" && manifest.place.is_any_version && manifest.place.environment == "/env/bin"));
     CHECK(manifest.blobs().size() == 3);
-    CHECK(manifest.encode() == stored);
+    CHECK(manifest.encode() == replaced(stored, "\"version\":3", "\"version\":4"));
     for (const auto& [from, to] : {std::pair("416", "2541"), std::pair("/usr/bin/node", "../node"), std::pair("../app.js", "../..")})
         CHECK_THROWS_WITH(peerd::bundle_manifest::decode(replaced(stored, from, to)), Contains("invalid bundle"));
 }
@@ -89,8 +88,14 @@ TEST_CASE("the copies that a stored bundle has beside its links are dropped") {
 TEST_CASE("a version 3 bundle with exclusions opens") {
     const std::string stored = sample("bundle-v3-excluded");
     CHECK(peerd::bundle_manifest::decode(stored).encode() == sample("bundle-v3"));
-    CHECK(peerd::with_exclusions(sample("bundle-v3"), {"*.key"}) == stored);
     CHECK(peerd::exclusions_in_manifest(stored.substr(peerd::bundle_manifest::magic.size())) == words{"*.key"});
+}
+
+TEST_CASE("a version 4 bundle opens") {
+    const std::string stored = sample("bundle-v4");
+    const auto manifest = peerd::bundle_manifest::decode(stored);
+    CHECK((manifest.host_directory == "/shared/work" && manifest.named.at(1).link == manifest.files.at(0).path));
+    CHECK(manifest.encode() == stored);
 }
 
 TEST_CASE("version 1 schedules and apps open") {

@@ -81,10 +81,10 @@ def links():
     for name, target in (("inner", os.path.abspath("p/real")), ("disk", os.path.abspath("disk")), ("via", "disk/data"), ("conf", "local.conf")):
         Path("p", name).symlink_to(target)
     job = ["submit", "--working-dir", "p"]
-    output, errors = run(*job, "sh", "-c", "readlink inner via conf; cat inner/file via conf")
-    assert output == "real\ndisk/data\np/real/file\ndisk/data\np/local.conf\n", output
-    assert f"the links disk -> {os.getcwd()}/disk;" in errors and "--files adds to them: conf\n" in errors, errors
-    assert run(*job, "--files", "disk/data=inner/added", "sh", "-c", "echo inner/* real/*")[0] == "inner/added inner/file real/file\n"
+    output, errors = run(*job, "sh", "-c", "readlink inner via conf; cat inner/file via; [ ! -e conf ]")
+    assert output == "real\ndisk/data\nlocal.conf\np/real/file\ndisk/data\n", output
+    assert "local.conf (ignored by git)" in errors, errors
+    assert run(*job, "--files", "disk/data=inner/added", "sh", "-c", "echo inner/* real/*")[0] == "inner/added inner/file real/added real/file\n"
 
     # The daemon follows no link.
     run(*job, "--volume", "kept=disk", "--array", "1-8", "--parallel", "1", "sh", "-c", "[ ! -e disk/data ] && echo > disk/new")
@@ -93,11 +93,12 @@ def links():
     assert "has files there" in peerd(*job, "--volume", "kept=inner", "true", code=1)
     assert os.listdir("disk") == ["data"] and Path("disk").stat().st_mtime == 1000
 
+    subprocess.run(["git", "init", "-q", "p"], check=True)
     write("p/.git/local.conf", "kept\n")
     assert ".git (version control)" in run(*job, "true")[1]
-    assert run(*job, "--exclude", "!.git", "sh", "-c", "cat .git/*")[0] == "kept\n"
-    write("p/real/.git/HEAD", "")
-    assert "--files leaves out p/real/.git" in run("submit", "--files", "p/real", "true")[1]
+    assert run(*job, "--exclude", "!.git", "sh", "-c", "cat .git/*.conf")[0] == "kept\n"
+    subprocess.run(["git", "init", "-q", "p/real"], check=True)
+    assert "leaves out p/real/.git" in run("submit", "--files", "p/real", "true")[1]
 
 
 def directory():
@@ -120,14 +121,11 @@ def arguments():
     assert run("submit", "awk", "-f", "./count.awk", "data/a b")[0] == "2 data/a b\n"
     assert run("submit", "timeout", "200", "grep", "--file=data/a b", "-c", "data/a b")[0] == "2\n"
     write("../count.awk", 'END { print "of the host" }\n')
-    output, errors = run("submit", "awk", "-f", "count.awk", "/dev/null")
-    assert output == "of the host\n" and "this host's count.awk is used, which differs" in errors, errors
-    output, errors = run("submit", "--output", "result", "awk", "-f", "count.awk", "/dev/null")
-    assert output == "0 /dev/null\n" and "differs" not in errors, errors
-
+    assert run("submit", "awk", "-f", "count.awk", "/dev/null")[0] == "0 /dev/null\n"
     write("one.jar", "1\n")
     write("two.jar", "2\n")
     assert run("submit", "sh", "-c", 'IFS=:; cat $0', "one.jar:two.jar")[0] == "1\n2\n"
+    subprocess.run(["git", "init", "-q", "odd"], check=True)
     write("odd/.git/info/exclude", "local\n")
     write("odd/local", "")
     write(os.fsdecode(b"odd/bad\xff"), "")
@@ -146,19 +144,19 @@ def arguments():
     for name in ("p/build/app", "p/secret", "p/out/old"):
         write(name, name + "\n")
     job = ["submit", "--working-dir", "p", "--exclude", "secret", "--exclude", "out"]
-    assert run(*job, "cat", "build/app", "data/a b")[0] == "p/build/app\n1\n2\n"
+    assert run(*job, "--files", "p/build=build", "cat", "build/app", "data/a b")[0] == "p/build/app\n1\n2\n"
     assert "secret" in peerd(*job, "cat", "secret", code=1)
     run(*job, "--volume", "v=out", "test", "!", "-e", "out/old")
     with Path("large").open("wb") as large:
         large.truncate(129 << 20)
-    assert "the hosts need their own large" in run("submit", "test", "!", "-e", "large")[1]
+    assert "large (the arguments name more than 128 MiB)" in run("submit", "test", "!", "-e", "large")[1]
 
     make_root("root", "sh", "cat")
     write("root/srv/own", "of the image\n")
     layers = [subprocess.check_output(["tar", "-c", "-C", "root", "."])]
     Path("app.tar").write_bytes(tar_of(layout_of((layers, config_of(layers, WorkingDir="/srv")))))
     write("own", "of this machine\n")
-    assert run("submit", "--image", "app.tar", "cat", "own", "data/a b")[0] == "of the image\n1\n2\n"
+    assert run("submit", "--image", "app.tar", "cat", "own", "data/a b")[0] == "of this machine\n1\n2\n"
 
 
 def install(prefix, name, text):

@@ -89,7 +89,7 @@ TEST_CASE("the parts that a library loads with dlopen are shipped with it") {
 TEST_CASE("each job gets its own copy of the shipped files") {
     bundle_host host;
     host.files.write("project/data/a.txt", "small");
-    host.files.write("project/.git/config", "private");
+    REQUIRE(shell(R"(git init -q "$1")", {host.files.file("project")}) == 0);
     host.files.write("project/empty", "");
     fs::permissions(host.files.write("project/run.sh", "#!/bin/sh\necho ran"), fs::perms::owner_all);
     fs::create_symlink("data/a.txt", host.files.file("project/link"));

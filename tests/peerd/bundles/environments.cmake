@@ -19,9 +19,8 @@ covey_add_peerd_script(projects bundles/projects.py test_environments ignored wo
 
 # Projects run as they do in their own folder.
 covey_add_peerd_script(arrival bundles/arrival.py test_environments trees links directory arguments tools entry_points python_projects python_in_image)
-covey_add_peerd_script(sending bundles/sending.py test_environments notices live_files changes own_builds dry_runs env_files
-  exclusions git_settings paths task_files neighbours omissions editable replacements
-  lone_scripts indirect_inputs script_links run_variables pip_extras uv_extras)
+covey_add_peerd_script(sending bundles/sending.py test_environments arguments live_files own_builds dry_runs env_files
+  exclusions git_settings cluster_files paths neighbours editable script_links run_variables pip_extras uv_extras)
 set_tests_properties(sending.pip_extras sending.uv_extras PROPERTIES LABELS "cluster;full" TIMEOUT 900)
 covey_add_peerd_script(languages bundles/languages.py test_environments make node java snakemake uv)
 set_tests_properties(arrival.python_in_image languages.java languages.snakemake languages.uv PROPERTIES LABELS "cluster;full" TIMEOUT 1200)

@@ -62,7 +62,7 @@ def ignored():
     kept = subprocess.check_output(git, shell=True, cwd="project", text=True).split("\0")
     output, errors = run("submit", "--working-dir", "project", "find", ".", "-type", "f", "-printf", "%P\\n")
     assert not set(output.split("\n")) ^ set(kept), sorted(set(output.split("\n")) ^ set(kept))[:10]
-    assert len(kept) > 1000 and re.search(r"leaves out .* and \d+ more \(\.gitignore\)", errors), errors
+    assert len(kept) > 1000 and re.search(r"leaves out .* and \d+ more \(ignored by git\)", errors), errors
 
 
 def working_directory():
@@ -77,11 +77,11 @@ def working_directory():
         return output.split(), errors
 
     found, errors = files("--exclude", "*.log", "--exclude", "logs")
-    assert found == ["*"] and "logs (--exclude), data, main.sh (.gitignore), c, env (virtual environment)" in errors, errors
+    assert found == ["*"] and "logs (--exclude), data, main.sh (ignored by git), c, env (virtual environment)" in errors, errors
     assert files("--exclude", "!data", "--files", "p/main.sh=main.sh")[0] == ["data", "logs", "main.sh"]
     assert run("submit", "--working-dir", "p", "sh", "main.sh")[0] == "ran\n"
     assert files("--exclude", "./logs")[0] == ["*"] and "matches nothing" in files("--exclude", "!data/big")[1]
-    write(".git/HEAD", "")
+    subprocess.run(["git", "init", "-q"], check=True)
     for rules, expected in (("p/logs\n", ["*"]), ("*\n", ["logs"])):
         write(".gitignore", rules)
         assert files()[0] == expected
@@ -92,8 +92,6 @@ def working_directory():
     Path("p/it's [a]=1 link").symlink_to("../shared")
     advice = re.search("add (--files .*), or leave it out with (--exclude .*)", refused("--working-dir", "p", "true"))
     assert advice and "link" in files(*shlex.split(advice[1]))[0] and files(*shlex.split(advice[2]))[0] == ["logs"]
-    Path("p/.gitignore").write_text("data\n", encoding="utf-16")
-    assert "save it as UTF-8" in refused("--working-dir", "p", "true")
 
 
 def scripts():
@@ -105,23 +103,20 @@ def scripts():
     write(next(Path("venv").glob("lib/*/site-packages")) / "pinned.py", "")
     venv = os.path.abspath("venv")
     os.environ.update(VIRTUAL_ENV=venv, PATH=f"{venv}/bin:{os.environ['PATH']}")
-    write("job.py", "#!/usr/bin/env python3\nimport os, sys\nprint(sys.prefix, os.getcwd())\n", 0o755)
+    write("job.py", "#!/usr/bin/env python3\nimport os, sys\nprint(sys.prefix)\n", 0o755)
     write("job.sh", "#!/bin/sh\npython3 job.py\n", 0o755)
     for command in (["python3", "job.py"], ["job.py"], ["./job.py"], ["./job.sh"], ["bash", "job.sh"], ["sh", "-c", "python job.py"],
                     ["env", "python3", "job.py"]):
-        output, errors = run("submit", *command)
-        assert output == f"{venv} {os.getcwd()}\n" and "warning" not in errors, (command, output, errors)
+        output, errors = run("submit", "--files", "job.py", *command)
+        assert output == f"{venv}\n" and "warning" not in errors, (command, output, errors)
     assert "--env PYTHONPATH" in run("submit", "job.py", PYTHONPATH="/somewhere")[1]
-    shutil.copy("/usr/bin/env", "wrapper")
-    assert "--env PATH" in run("submit", "./wrapper", "python3", "job.py")[1]
 
     write("project/src/own.py", "VALUE = 'sent'\n")
     write("project/main.py", "import own\nprint(own.VALUE)\n")
     editable = next(Path("venv").glob("lib/*/site-packages")) / "own.pth"
     write(editable, os.path.abspath("project/src"))
     job = ["--working-dir", "project", "python3", os.path.abspath("project/main.py")]
-    assert "add --env 'PYTHONPATH=src'" in run("submit", *job)[1]
-    peerd("schedule", "add", "--name", "sent", "--cron", "0 0 29 2 *", "--env", "PYTHONPATH=src", *job)
+    peerd("schedule", "add", "--name", "sent", "--cron", "0 0 29 2 *", *job)
     assert run("run", "--address", os.environ["COVEY_ADDRESS"], "-n", "1", *job[:3], "project/main.py")[0] == "sent\n"
     for name in ("src/own.py", "main.py"):
         write("project/" + name, "raise SystemExit(1)\n")
@@ -132,12 +127,11 @@ def scripts():
     for name, command in (("python", ["python3", "job.py"]), ("shell", ["sh", "-c", "true"])):
         peerd("schedule", "add", "--name", name, "--cron", "0 0 29 2 *", *command)
     write("job.py", "print('edited')\n")
-    output, errors = run("schedule", "run", "python")
-    assert "edited" in output and "job.py runs, which differs from yours" in errors, errors
+    assert run("schedule", "run", "python")[0] == f"{venv}\n"
     Path("job.py").unlink()
     shutil.rmtree("venv")
     output, errors = run("schedule", "run", "python")
-    assert f"/usr {os.getcwd()}" in output and f"other packages than your {venv}/bin/python3; send yours with --pip" in errors, errors
+    assert output == "/usr\n" and f"other packages than your {venv}/bin/python3; send yours with --pip" in errors, errors
     assert "lacks your virtual environment" in run("schedule", "run", "shell")[1]
 
 

@@ -94,7 +94,7 @@ class Faults:
         os.spawnlp(os.P_WAIT, "mount", "mount", "-o", f"remount,size={size}", str(host.disk))
 
     def drain(self, host, *_):
-        if self.admin("drain", host.name, limit=120).code != 0:
+        if self.admin("drain", "--timeout", "25", host.name, limit=120).code != 0:
             host.daemons[-1].stop()
         elif not self.history.expect(host.launch("up"), "early drain", f"{host.name} cannot start after its drain has returned"):
             host.daemons[-2].child.wait()
@@ -153,6 +153,7 @@ class Faults:
         first.start("--recover")
         for each in others:
             self.join_anew(each)
+        self.admin.insist("confirm", "--all")
         return first.daemons[-1].output()
 
     def restart_in_turn(self):

@@ -30,8 +30,7 @@ def check_surroundings(history, plan, secrets):
         expect(secret in secrets if values.get("--secret") == "SECRET" else secret is None, "secrets", f"its secret is {secret}")
         wanted = {"sent.txt": "--files" in values, "kept.txt": "--working-dir" in values}
         wanted["left.out"] = "--working-dir" in values and "--exclude" not in values
-        if any(wanted.values()):
-            expect(found["files"] == {path: SENT[path] if wanted[path] else None for path in SENT}, "options", f"files {found['files']}")
+        expect(found["files"] == {path: SENT[path] if wanted[path] else None for path in SENT}, "options", f"files {found['files']}")
         expect(found["has_folder"] == ("--volume" in values), "missing volume", f"no folder {plan.folder()}")
         expect(found["rows"] >= found["progress"], "torn volume", f"progress {found['progress']} with {found['rows']} rows")
         if "--each-line" in values:
@@ -68,6 +67,12 @@ def check_starts(history, job):
             history.expect(at_once <= job.values["--parallel"], "options", f"{at_once} tasks of {job.key} have run at once")
 
 
+def may_lack_output(history, job, err):
+    """Says whether a command may fail because it cannot print the output of one clean run."""
+    has_restarted = len(job.runs) > len(job.units)
+    return ("earlier start" in err and has_restarted) or ("is incomplete" in err and history.had_fault(job.begin))
+
+
 def check_turns(history, jobs):
     """Without faults, the writers of an attached volume are on one host, and an exclusive one is alone."""
     runs = [(job, run) for job in jobs if job.folder() for run in job.runs if run.code is not None]
@@ -81,16 +86,14 @@ def check_turns(history, jobs):
 
 
 def check_output(history, job, out, err):
-    """Takes all output of a job that has succeeded. A start that was killed may have printed a part of its own."""
+    """Takes the output of a command that has returned 0 for a job that has succeeded."""
     texts = dict.fromkeys(job.units, "")
     for line in re.findall(r".*\n|.+", out):
         prefix = re.match(r"\[(\d+)\] ", line)
         unit = prefix[1] if prefix else "0"
         texts[unit] = texts.get(unit, "") + line[prefix.end() if prefix else 0 :]
-    says_so = re.search("no output from|may be missing", err) and history.had_fault(job.begin)
     for unit, text in texts.items():
-        is_right = text == job.text(unit) if sum(run.unit == unit for run in job.runs) <= 1 else job.text(unit) in text
-        history.expect(is_right or says_so, "lost log", f"{job.key}[{unit}] has {len(text)} of {len(job.text(unit))} characters: {err}")
+        history.expect(text == job.text(unit), "lost log", f"{job.key}[{unit}] has {len(text)} of {len(job.text(unit))} characters: {err}")
 
 
 def check_child(history, job, records):
@@ -98,7 +101,7 @@ def check_child(history, job, records):
     for run in (each for each in job.runs if each.submitted):
         code, out, err = (run.submitted[each] for each in ("code", "out", "err"))
         if code != 0:
-            has_cause = child.may_be_stopped or history.had_fault(job.begin, run.end)
+            has_cause = child.may_be_stopped or may_lack_output(history, child, err) or history.had_fault(job.begin, run.end)
             history.expect(has_cause, "failed without cause", f"{job.key} cannot run {child.key}: {code} {err}")
             continue
         history.expect(has_succeeded(child, run.end), "untrue status", f"{job.key} was told that {child.key} has succeeded")
@@ -120,6 +123,8 @@ def cause_of_failure(history, job, record):
         return "its client" if job.may_be_stopped or history.had_fault(job.begin) else None
     if "--requeues" in job.names and history.had_fault(job.begin) and (code == 137 or job.is_array):
         return "its lost hosts"
+    if history.had_fault(job.begin) and any(words in reason for words in ("is from a backup", "that daemon is lost", "cannot commit")):
+        return "a secret or files that a fault has taken"
     if job.values.get("--volume", "").endswith(":shared") and "another host has changed" in reason and history.had_fault(0):
         return "a lost writer of its folder, which has committed after all"
     lacked_space = any(run.code == errno.ENOSPC for run in job.runs) or any(word in reason for word in ("space", "disk", "room"))

@@ -52,6 +52,7 @@ JOB = PLACEMENT | {
     "--priority": lambda r, p: r.randint(-1, 2),
     "--time-limit": lambda r, p: r.choice([3, 600]),
     "--output": lambda r, p: "result",
+    "--helpers": lambda r, p: None,
     "--interactive": lambda r, p: None,
     "--threads": lambda r, p: 1,
     "--isolate": lambda r, p: None,
@@ -121,7 +122,7 @@ class Job(Plan):
         self.is_endless = command != "schedule add" and self.values.get("--time-limit") != 600 and random.random() < 0.15
         self.is_array = bool({"--array", "--each-line"} & names)
         self.units = TASKS[self.values.get("--array") or "lines"] if self.is_array else ["0", "1"] if "--ranks" in names else ["0"]
-        self.max_restarts = self.values.get("--max-restarts", 3 if "--ranks" in names else 0)
+        self.max_restarts = self.values.get("--max-restarts", 0)
         self.requeues = 0 if "--interactive" in names else self.values.get("--requeues", 100)
         self.input = f"input of {self.key}" if "--interactive" in names else None
         self.lines = random.choice([0, 3, 300])  # that follow its result

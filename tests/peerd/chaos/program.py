@@ -137,7 +137,8 @@ def main():
             if folder and os.path.isdir(folder):
                 replace(stem + ".done", key)
             if orders["has_output"]:
-                replace("result", f"{key} {unit}")
+                os.makedirs("result", exist_ok=True)
+                replace(f"result/{unit}", f"{key} {unit}")
             sys.stdout.buffer.write(orders["prints"].encode())
             sys.stdout.buffer.flush()
     except OSError as error:

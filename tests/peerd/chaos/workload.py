@@ -78,7 +78,7 @@ class Workload:
         for _ in range(self.random.choice([1, 1, 2])):  # the second finds the job
             result = self.peerd(*words, "-d", *self.program(job), stdin=piped)
             job.is_acknowledged |= result.code == 0
-            self.history.expect(not piped or result.code != 0 or "input" in result.err, "input", f"{job.key} drops its input in silence")
+            self.history.expect(not piped or result.code != 0, "input", f"{job.key} drops its input in silence")
 
     def plan_plain_job(self, values):
         job = Job(self.owner, self.next_name(), set(), "submit", self.random, None)
@@ -347,10 +347,13 @@ class Workload:
         if "--output" in job.names:
             kept = set((self.fetch(f"{'tasks' if job.is_array else 'output'}-{job.name}") or {}).values())
             missing = [unit for unit in job.units if f"{job.key} {unit}" not in kept]
-            is_whole = len(missing) < len(job.units) if "--ranks" in job.names else not missing  # ranks write the same file
-            self.history.expect(is_whole, "lost output", f"{job.key} has not kept {missing}")
-        log = self.peerd.insist("logs", job.name)
-        model.check_output(self.history, job, log.out, log.err)
+            self.history.expect(not missing, "lost output", f"{job.key} has not kept {missing}")
+        self.peerd.insist("logs", "--tail", "0", job.name)
+        log = self.peerd("logs", job.name)
+        if log.code == 0:
+            model.check_output(self.history, job, log.out, log.err)
+        else:
+            self.history.expect(model.may_lack_output(self.history, job, log.err), "lost log", f"{job.key}: {log.err}")
 
     def check_runs(self):
         plans = [*self.jobs, *(job for job, _ in self.schedules.values()), *self.builds.values()]

@@ -109,7 +109,7 @@ def commits():
         chunks.unlink()
         done = client().commit("job.commit", "work")
         assert client().read_file(f"work@{done.versions['work']}", "file") == b"own\n" and not done.losses
-    assert wait_for_job("work").losses == [] and failure_of(client().commit, "job.commit", "work").code == "conflict"
+    assert wait_for_job("work").exit_code == 0 and failure_of(client().commit, "job.commit", "work").code == "conflict"
 
     [app] = client().deploy([shell(f"echo $$ > v/pid; {SERVER}", name="web", volume="site@latest=v", commit_every=0)])
     client().commit("app.refresh", "web")
@@ -130,13 +130,11 @@ def commits():
 
 
 def losses():
-    daemon = start()
+    start()
     with writer("broken", commit_every=0):
         break_volume("broken")
         client().stop_job("broken")
-        assert [each.kind for each in wait_for_job("broken").losses] == ["failed_commit"]
-    client().submit(shell("yes $(seq 200) | head -c 12000000", id="loud"))
-    assert [each.kind for each in wait_for_job("loud").losses] == ["dropped_output"]
+        assert wait_for_job("broken").state == "stopped" and "cannot commit the volume broken" in client().job_log("broken")
 
     app = shell(f"echo $$ > v/pid; {SERVER}", name="web", volume="site=v", commit_every=0)
     client().deploy([app])
@@ -147,12 +145,6 @@ def losses():
     break_volume("other")
     without_volume = warnings_of("deploy", "--name", "web", "--unset", "volume", "--", "sh", "-c", SERVER)
     assert without_volume.count("warning: app web: cannot commit the volume other") == 1, without_volume
-
-    daemon.kill()
-    start(address=daemon.address)
-    assert [each.kind for each in wait_for_job("loud").losses] == ["dropped_output"]
-    assert "warning: job loud: " in warnings_of("wait", "loud")
-
 
 def outage():
     """A daemon has the only copy of a volume and the replica that writes it, and is killed."""

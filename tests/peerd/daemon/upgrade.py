@@ -175,10 +175,10 @@ def check_jobs():
     Path("gate").touch()
     for job, publishes in (("running", 2), ("queued", 1)):
         peerd("wait", job)
-        log = peerd("logs", job)
+        log = peerd("logs", "--all-starts", job)
         assert [log.count(text) for text in ("ran list", "ran sum", "ran publish", "total 31996000")] == [1, 8, publishes, 1], log
     peerd("wait", "reading")
-    assert peerd("logs", "reading") == "sesame second\n"
+    assert peerd("logs", "reading") == "*** second\n"
     peerd("wait", "writing")
     assert peerd("schedule", "run", "--force", "greet").count("hello from") == 2
     mounts = [word for each in ("results=results:ro", "progress=progress:ro", "inputs@1=inputs:ro") for word in ("--volume", each)]

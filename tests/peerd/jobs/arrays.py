@@ -33,12 +33,7 @@ def tasks():
     Path("lines").write_bytes(("\ufeff" + "\r\n".join(lines)).encode())
     expected = sorted(f"[{number}] <{line}>" for number, line in enumerate(lines, 1) if line)
     assert sorted(peerd("submit", "--each-line", "lines", "printf", "<%s>").split("\n")[:-1]) == expected
-    assert sorted(peerd("submit", "--each-line", "-", "printf", "%s", "<{line}>", stdin="\n".join(lines)).split("\n")[:-1]) == expected
-    as_code = [["sh", "-c", "echo {line}"], ["env", "/bin/bash", "-eu", "-o", "pipefail", "-c", "echo '{line}'"],
-               ["env", "python3", "-Bc", "print('{line}')"]]
-    for command in (*as_code, ["sh", "-c", 'echo "$1"', "sh", "<{line}>"], ["sh", "-c", "{line}"], ["echo", "-c", "<{line}>"]):
-        done = subprocess.run([PEERD, "submit", "--each-line", "-", *command], input="true", capture_output=True, text=True, timeout=240, check=True)
-        assert ("use $COVEY_TASK_LINE" in done.stderr) == (command in as_code), done
+    assert sorted(peerd("submit", "--each-line", "-", "printf", "<%s>", "{line}", stdin="\n".join(lines)).split("\n")[:-1]) == expected
     for text, complaint in ((b"", "no lines"), (b"a\0b", "line 1"), ("a\n".encode("utf-16"), "UTF-16")):
         Path("lines").write_bytes(text)
         assert complaint in peerd("submit", "--each-line", "lines", "echo", code=2)

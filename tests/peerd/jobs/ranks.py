@@ -50,7 +50,7 @@ def check_failures(*command):
     """What `run` and `submit` have in common. The command ends with the option that limits restarts."""
     errors = peerd(*command, "1", *RANK, "sys.exit((5, 7)[start]) if rank == start + 1 else time.sleep(240)", code=7)
     assert re.search(r"failed: rank 2 .*exit code 7; at first, rank 1 .*exit code 5\n", errors), errors
-    output = peerd(*command, "2", *RANK, "os.abort() if (rank, start) == (2, 0) else time.sleep(0 if start else 240)")
+    output = peerd(*command, "2", *["--all-starts"] * (command[0] == "submit"), *RANK, "os.abort() if (rank, start) == (2, 0) else time.sleep(0 if start else 240)")
     assert len(ranks_in(output, 1)) == 3 and not ranks_in(output, 2)
     # The end of rank 0 is not the end of the job.
     assert "exit code 4" in peerd(*command, "0", "sh", "-c", "[ $RANK != 2 ] || { sleep 1; exit 4; }", code=4)
@@ -79,7 +79,7 @@ def local():
 
     # A rank that ignores SIGTERM is killed, and one that exits with 0 for it does not hide the failure.
     script = "case $RANK in 0) trap '' TERM;; 1) trap 'exit 0' TERM;; 2) until [ -e 0 -a -e 1 ]; do sleep 0.1; done; exit 6;; esac"
-    peerd("run", "--ranks", "3", "--max-restarts", "0", "sh", "-c", script + "; touch $RANK; sleep 240 & wait", code=6)
+    assert "restart" not in peerd("run", "--ranks", "3", "sh", "-c", script + "; touch $RANK; sleep 240 & wait", code=6)
 
     # Jobs that start together get different ports, and survive a hang-up under nohup.
     jobs = [Process("nohup", PEERD, "run", "--ranks", "2", *RANK, "wait_for('go')") for _ in range(4)]

@@ -77,14 +77,14 @@ def read():
     assert "0 0 29 2 *" in peerd("schedule", "list")
 
     peerd("wait", "running")
-    log = peerd("logs", "running")
+    log = peerd("logs", "--all-starts", "running")
     assert [log.count(text) for text in ("ran list", "ran sum", "ran publish", "total 31996000")] == [1, 8, 2, 1], log
     assert len({line for line in log.splitlines() if line.startswith("idempotency key")}) == 1, log
     peerd("submit", "--id", "suspended", "--resume", "./job", '"$NIGHTLY"')
-    log = peerd("logs", "suspended")
+    log = peerd("logs", "--all-starts", "suspended")
     assert (log.count("ran "), log.count("total 31996000")) == (10, 2), log
     peerd("wait", "queued")
-    assert peerd("logs", "queued") == "open sesame\n"
+    assert peerd("logs", "queued") == "open ***\n"
     peerd("schedule", "run", "--force", "leap")
     for name in expected.get("volumes", []):
         assert peerd("submit", "--volume", f"{name}=in", "./job", "cat in/link; echo more >> in/list") == expected["logs"]["succeeded"]

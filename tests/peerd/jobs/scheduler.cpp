@@ -44,6 +44,9 @@ struct scene {
             if (write.value && active.contains(write.key)) active[write.key].value = *write.value;
             if (write.value) jobs[write.key.substr(write.key.find('/') + 1)] = decode_job(*write.value);
         }
+        for (const host_report& host : hosts) {
+            if (tells_hosts) scheduler.assignments(host.daemon, active);
+        }
     }
 
     job_scheduler scheduler{0ms};
@@ -54,6 +57,7 @@ struct scene {
     record_map active;
     std::map<std::string, job_record> jobs;
     std::int64_t now_ms = 0;
+    bool tells_hosts = true;
 };
 
 TEST_CASE_METHOD(scene, "a job that a closing daemon has not started moves without using up a requeue") {
@@ -212,6 +216,16 @@ TEST_CASE_METHOD(scene, "a job with a default storage restarts on its daemon, al
     CHECK(jobs["a"].phase == job_phase::running);
     CHECK(jobs["a"].shares.at(0).daemon == 2);
     CHECK_FALSE(jobs["a"].spec.settings.history.left_storage);
+}
+
+TEST_CASE_METHOD(scene, "a lost daemon costs a requeue only if it was told of the job") {
+    tells_hosts = GENERATE(false, true);
+    submit("a", 1, 0);
+    hosts.erase(hosts.begin());
+    now_ms += 6000;
+    plan();
+    CHECK(jobs["a"].shares.at(0).daemon == 2);
+    CHECK(jobs["a"].requeues == (tells_hosts ? 1U : 0U));
 }
 
 TEST_CASE_METHOD(scene, "a daemon with a fault gets no jobs until it has recovered") {

@@ -46,7 +46,7 @@ def replaced():
     peerd("secret", "set", "TOKEN", stdin="sesame")
     cluster.configure('kind = "local"\ndirectory = "nodes"', "[node.small]\ncpus = 1\nmax = 1")
     cluster.start_autoscaler()
-    assert peerd("submit", "--secret", "TOKEN", "sh", "-c", "echo $TOKEN") == "sesame\n"
+    assert peerd("submit", "--secret", "TOKEN", "sh", "-c", "echo ${TOKEN#s}") == "esame\n"
 
 
 def copies():

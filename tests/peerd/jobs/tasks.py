@@ -2,7 +2,6 @@
 
 import contextlib
 import http.client
-import json
 import subprocess
 import sys
 from pathlib import Path
@@ -57,49 +56,6 @@ def folders_in_image():
         peerd("submit", "--image", "app.tar", *files, "--array", "1-12", "--parallel", "1", "sh", "-c", script)
 
 
-def outputs():
-    start_daemon()
-    script = "echo task {task}; mkdir plots; echo {task} | tee result > plots/loss"
-    peerd("submit", "--id", "sweep", "--array", "1-4", "--parallel", "1", "--output", "result", "--output", "plots", "sh", "-c", script)
-    peerd("volume", "get", "tasks-sweep", "/", "got")
-    kept = {str(each.relative_to("got")): each.read_text() for each in Path("got").rglob("*") if each.is_file()}
-    assert kept == {f"{task}/{name}": f"{task}\n" for task in range(1, 5) for name in ("result", "plots/loss")}
-    log = run("logs", "--task", "3", "sweep")
-    assert log.stdout == "[3] task 3\n" and log.stderr.count("tasks replace each other's files in output-sweep") == 1, log
-    assert "only tasks-sweep has them all" in run("wait", "sweep").stderr and losses("sweep") == ["replaced_file"]
-
-
-def losses(name):
-    return sorted({each["kind"] for each in json.loads(peerd("wait", "--json", name)).get("losses", [])})
-
-
-def lost_results():
-    """Whoever waits hears of them, whichever task or start has had them."""
-    start_daemon()
-    script = "[ {task} != 3 ] || touch hit"
-    assert "discarded, with hit" in run("submit", "--id", "late", "--array", "1-4", "--files", write("in", ""), "sh", "-c", script).stderr
-    assert losses("late") == ["discarded_files"]
-    said = run("submit", "--id", "missing", "--array", "1-2", "--output", "r{task}", "--env", "SEED={task}", "true").stderr
-    assert "not in --output r{task}" in said and "not in --env SEED" in said and losses("missing") == ["missing_output"], said
-
-    script = 'case {task} in 1) touch hit;; 2) [ -e "$HERE/fixed" ];; esac'
-    peerd("submit", "--id", "twice", "--array", "1-2", "--files", "in", "--env", "HERE", "sh", "-c", script, code=1)
-    Path("fixed").touch()
-    assert "discarded, with hit" in run("rerun", "twice").stderr
-
-    peerd("submit", "-d", "--id", "gate", "--gpus", "1", "true")
-    peerd("submit", "-d", "--id", "queued", "--after-any", "gate", "cat", Path(write("settings", "old")).absolute())
-    write("settings", "new")
-    peerd("stop", "gate")
-    assert losses("queued") == ["other_files"]
-
-    # The first start fails. The second has the same file, or another.
-    script = 'mkdir table; if [ -e "$HERE/$COVEY_JOB_ID" ]; then touch table/$0; else touch table/first "$HERE/$COVEY_JOB_ID"; exit 1; fi'
-    for name, options, file in (("same", "", "first"), ("mixed", "", "second"), ("task", "--array 7", "second")):
-        said = run("submit", "--id", name, *options.split(), "--env", "HERE", "--max-restarts", "1", "--output", "table", "sh", "-c", script, file).stderr
-        assert ("table/first" in said, losses(name)) == ((False, []) if name == "same" else (True, ["stale_output"])), said
-
-
 def image_results():
     """The job starts in its image's own working directory."""
     environments.start()
@@ -109,36 +65,23 @@ def image_results():
     config = environments.config_of(layers, Env=["PATH=/bin"], WorkingDir="/srv")
     Path("app.tar").write_bytes(environments.tar_of(environments.layout_of((layers, config))))
     submit = ["submit", "--image", "app.tar"]
-    write("run.sh", "echo of the image\n")
-    for program in ("sh", "cat"):
-        assert "warning" not in run(*submit, program, "run.sh").stderr
+    assert run(*submit, "sh", "run.sh").stdout == "of the image\n"
     write("run.sh", "echo edited\n")
-    assert "the image's run.sh runs, which differs" in run(*submit, "sh", "run.sh").stderr
-    assert "the image's run.sh is used, which differs" in run(*submit, "--id", "data", "cat", "run.sh").stderr
-    assert losses("data") == ["other_files"]
-
-    said = run(*submit, "--id", "model", "sh", "-c", "echo > model; echo > .cache; echo /covey/.layer-*")
+    assert run(*submit, "sh", "run.sh").stdout == "edited\n" and run(*submit, "cat", "run.sh").stdout == "echo edited\n"
+    said = run(*submit, "--id", "model", "sh", "-c", "echo 1 > model; echo /covey/.layer-*")
     if "*" in said.stdout:
         skip("this host cannot put an image's layer on its disk")
-    assert "discarded, with /srv/model;" in said.stderr and losses("model") == ["discarded_files"], said
-
-
-def home_results():
-    cluster = Cluster()
-    alice = cluster.add("alice")
-    said = alice.result("submit", "--id", "home", "--volume", "kept=~/kept", "sh", "-c", "cd; mkdir .cache; touch .cache/a kept/b model; exit 1")
-    assert "discarded, with ~/model;" in said.stderr, said
-    cluster.admin("rerun", "alice~home", code=1)
-    assert [each["job"] for each in cluster.admin.json("ps", "--all", "--owner", "alice")] == ["alice~home"]
+    assert peerd("volume", "get", "output-model", "model", "-") == "1\n"
 
 
 def orphans():
     cluster = Cluster()
     script = "[ ${COVEY_TASK:-3} = 3 ] || exit 0; sleep 3600 & until grep -q sleep /proc/$!/comm; do :; done"
     for person in (cluster.admin, cluster.add("alice")):
-        for name, options in (("plain", ""), ("array", "--array 1-4")):
-            assert "still ran (sleep)" in person.result("submit", "--id", name, *options.split(), "sh", "-c", script).stderr
-            assert [each["kind"] for each in person.json("wait", name)["losses"]] == ["stopped_processes"]
+        for name, options in (("plain", ""), ("array", "--array 1-4"), ("ranks", "--ranks 1")):
+            errors = person("submit", "--id", name, *options.split(), "sh", "-c", script, code=1)
+            assert "still ran (sleep)" in errors and "--helpers" in errors and (name != "array" or "tasks have failed (3)" in errors), errors
+            person("submit", "--helpers", *options.split(), "sh", "-c", script)
         assert "warning" not in person.result("submit", "sh", "-c", "true & wait").stderr
 
 
@@ -149,41 +92,15 @@ def resuming():
     peerd(*words, "--env", "RATE=1", "sh", "-c", script)
     until(lambda: "rate 1" in peerd("logs", "train"))
     for options in ("", "--resume"):
-        assert "keeps the options that it had" in run(*words, *options.split(), "--env", "RATE=2", "sh", "-c", script).stderr
-    assert "with other variables" in run(*words, "--env", "RATE=2", "sh", "-c", script).stderr
-    peerd("submit", "--id", "list", "--each-line", write("lines", "a\n"), "true")
-    assert "exists with" not in run("submit", "--id", "list", "--each-line", "lines", "true").stderr
-    assert "with other volumes" in run("submit", "--id", "list", "--each-line", "lines", "--volume", "v=v", "true").stderr
-    assert "with other tasks" in run("submit", "--id", "list", "--each-line", write("lines", "b\n"), "true").stderr
-    Path("code").mkdir()
-    peerd("submit", "--id", "files", "--working-dir", "code", "true")
-    write("code/added", "")
-    assert "or other files" in run("submit", "--id", "files", "--working-dir", "code", "true").stderr
+        peerd(*words, *options.split(), "--env", "RATE=1", "sh", "-c", script)
+        assert "exists with other options" in peerd(*words, *options.split(), "--env", "RATE=2", "sh", "-c", script, code=1)
     peerd("stop", "train")
     resumed = Process(PEERD, *words, "--resume", "--env", "RATE=3", "sh", "-c", script)
     resumed.expect("(is being stopped)")
     Path("end").touch()
     assert resumed.child.wait(240) == 0
     peerd("wait", "train")
-    assert peerd("logs", "train") == "rate 1\nrate 3\n"
-
-
-def repetition():
-    start_daemon()
-    script = 'echo row; mkdir "$HERE/$0" 2> /dev/null && exit 1; true'
-    said = run("submit", "--id", "twice", "--max-restarts", "1", "--env", "HERE", "sh", "-c", script, "once")
-    assert said.stdout == "row\nrow\n" and "started more than once" in said.stderr, said
-    assert "started more than once" in run("logs", "twice").stderr
-
-    options = ["--volume", "v=v", "--env", "RATE=1", "--time-limit", "1h"]
-    for name, kind in (("plain", ""), ("array", "--array 1-2")):
-        submit = ["submit", "--id", name, *kind.split(), "--env", "HERE"]
-        peerd(*submit, *options, "false", code=1)
-        assert "resumed without" not in peerd(*submit, "--resume", *options, "false", code=1)
-        said = run(*submit, "--resume", "echo", "row").stderr
-        assert "resumed without --time-limit, --env RATE, --volume at v;" in said and "earlier starts comes first" in said, said
-        assert "more than once" not in said
-    assert "lines that --each-line has now" in run("schedule", "add", "--name", "s", "--cron", "@yearly", "--each-line", write("l", "a\n"), "true").stderr
+    assert peerd("logs", "--all-starts", "train") == "rate 1\nrate 3\n"
 
 
 def chains():
@@ -251,7 +168,7 @@ def leftovers():
     until [ -e "$COVEY_JOB_STORAGE/up" ]; do sleep 0.01; done"""
     for person in (alice, cluster.admin):
         person("submit", "true")
-        assert person("submit", "--array", "1-12", "--parallel", "1", "sh", "-c", 'mkdir -p "$COVEY_JOB_STORAGE"; ' + script) in ("[4] of 4\n", "")
+        assert person("submit", "--helpers", "--array", "1-12", "--parallel", "1", "sh", "-c", 'mkdir -p "$COVEY_JOB_STORAGE"; ' + script) in ("[4] of 4\n", "")
 
 
 def after_each():
@@ -279,13 +196,8 @@ def after_each():
 
 def warnings():
     start_daemon()
-    with Path(write("script", "echo ran\n")).open() as script:
-        result = run("submit", "sh", "-s", stdin=script)
-        assert "standard input" in result.stderr and script.read() == "echo ran\n"
     assert "warning" not in peerd("submit", "--each-line", "-", "sh", "-c", "exit 1", stdin="line", code=1)
     assert peerd("submit", "--array", "1", "--env", "app.mode=a b", "printenv", "app.mode") == "[1] a b\n"
-    assert "replaced in ${task} too" in run("submit", "--array", "1", "echo", "${task}").stderr
-    assert "only 1 of its 3 processes has run" in peerd("submit", "-n", "3", "sh", "-c", "exit 1", code=1)
 
     # The environment is gone by the time that the tasks start.
     subprocess.run([sys.executable, "-m", "venv", "--without-pip", "venv"], check=True)

@@ -73,10 +73,10 @@ def outputs():
     start("a")
     options = ["--id", "job", "--output", "out"]
     script = f"mkdir out; touch out/one; [ -e '{Path.cwd()}/repaired' ] || {{ touch out/two; exit 4; }}"
-    assert "earlier start" not in shell(script, *options, code=4)
+    shell(script, *options, code=4)
     Path("repaired").touch()
-    assert "an earlier start, which this one has not written: out/two" in said("submit", "--resume", *options, "/bin/sh", "-ec", script)
-    assert "stale_output" in [each["kind"] for each in listing("wait", "job")["losses"]]
+    said("submit", "--resume", *options, "/bin/sh", "-ec", script)
+    assert fetch("output-job") == {"out/one": b""}
     errors = said("submit", "--array", "1-3", "--output", "out", "/bin/sh", "-c", "mkdir out; touch out/$COVEY_TASK")
     assert "volume" not in "".join(line for line in errors.splitlines() if "warning" in line) and "replace" not in errors, errors
 
@@ -113,7 +113,7 @@ def links():
     errors = said("submit", "--volume", "v/part=p", "/bin/sh", "-c", "echo 1 >> p/log")
     assert "p/log replaces a link" in errors and "another has committed" not in errors
 
-    assert "model is a link to a file that is not kept" in said("submit", "--output", "model", "/bin/sh", "-c", "ln -s $(mktemp) model")
+    assert "model is a link" in shell("ln -s $(mktemp) model", "--output", "model", code=1)
 
 
 def upkeep():

@@ -28,7 +28,7 @@ def in_place():
         assert client().commit("job.reload", node).versions == {node: 4}
         shell("printf later > v/d/changed; mkdir v/gone; echo back > v/gone/f", *elsewhere)
         Path("go" + node).touch()
-        assert wait_for_job(node).losses == []
+        assert wait_for_job(node).exit_code == 0
         assert peerd("logs", node).splitlines()[1:] == ["d/changed:new d/same:same kind/f:1 link:same own:own"] * 2 + ["refused"]
         assert listing("volume", "history", node)[0]["version"] == 5  # what it has reloaded is no write of its own
 

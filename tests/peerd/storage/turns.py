@@ -89,7 +89,7 @@ def drain():
         return [each["machine"] for each in listing("app", "list")[0]["replicas"] if each["state"] == "running"]
 
     [host] = set(until(hosts, lambda found: len(found) == 2))
-    peerd("drain", host)
+    peerd("drain", "--timeout", "1", host)
     assert workers.pop(host).child.wait(240) == 0
     until(hosts, lambda found: found == [*workers] * 2)
     assert ask() == "one"
@@ -146,7 +146,7 @@ def exclusive():
     held("second")
     assert not answers and not {"result", "uploaded"} & set(fetch("v"))
     Path("first").touch()
-    assert "losses" not in listing("wait", "first") and upload.child.wait(240) == 0
+    assert listing("wait", "first")["state"] == "succeeded" and upload.child.wait(240) == 0
     peerd("wait", "second")
     request.join()
     assert answers == ["one migrated two"] and {"result", "uploaded"} <= set(fetch("v")) and not listing("volume", "kept")

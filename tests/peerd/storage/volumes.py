@@ -212,13 +212,12 @@ def outputs():
     write_tree("project", {"input": b"1", "changed": b"1"})
     script = "mkdir -p out/deep __pycache__ v2; echo 1 | tee changed out/deep/f out/other model __pycache__/m v/f; exit 4"
     options = ["--working-dir", "project", "--volume", "v=v"]
-    assert "discarded, with changed, model, out/deep/f, out/other;" in shell(script, *options, code=4)
-    errors = shell(script, *options, "--id", "job", "--output", "out/deep/", "--output", "model", "--output", "missing", code=4)
-    assert "with changed, out/other;" in errors and "--output missing is not" in errors and "peerd volume get output-job" in errors
+    shell(script, *options, "--id", "all", code=4)
+    assert sorted(fetch("output-all")) == ["changed", "model", "out/deep/f", "out/other"]
+    assert "peerd volume get output-job" in shell(script, *options, "--id", "job", "--output", "out/deep/", "--output", "model", code=4)
     assert fetch("output-job") == {"out/deep/f": b"1\n", "model": b"1\n"}
     shell("echo 1 > $RANK", "--id", "ranks", "--ranks", "2", "--output", ".")
     assert sorted(fetch("output-ranks")) == ["0", "1"]
-    assert "link to a file that is not kept" in shell("touch real; ln -s real link; exit 4", "--output", "link", code=4)
     for bad in ("/tmp/x", "../x", ""):
         shell("true", "--output", bad, code=2)
 

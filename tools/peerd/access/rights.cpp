@@ -1,5 +1,6 @@
 #include <peerd/access/rights.hpp>
 
+#include <peerd/access/audit_records.hpp>
 #include <peerd/access/invitations.hpp>
 #include <peerd/apps/secrets.hpp>
 #include <peerd/hosting/confinement.hpp>
@@ -26,13 +27,13 @@ constexpr std::string_view functions_for_users[] = {
     "peerd::lacks_account", "peerd::spans_of_job", "peerd::stop_job", "peerd::submit_job", "peerd::take_program", "peerd::takes_jobs",
     "peerd::tell_job_log_end", "peerd::tell_jobs", "peerd::tell_kept_logs", "peerd::calls_of_job", "peerd::open_channel",
     "peerd::set_job_state", "peerd::signal_job", "peerd::write_channel", "peerd::check_submission", "peerd::follow_job_log",
-    "peerd::hold_job_log", "peerd::open_lasting_channel",
+    "peerd::hold_job_log", "peerd::open_lasting_channel", "peerd::forget_job",
     // Apps, schedules and secrets
     "peerd::add_schedule", "peerd::list_app_definitions", "peerd::list_schedules", "peerd::list_secret_users", "peerd::list_secrets",
     "peerd::remove_app", "peerd::remove_schedule", "peerd::remove_secret", "peerd::roll_app", "peerd::run_schedule", "peerd::scale_app",
-    "peerd::set_secret", "peerd::tell_app_details", "peerd::tell_app_metrics", "peerd::tell_replica_logs", "peerd::tell_schedule_options",
+    "peerd::set_secret", "peerd::tell_app_details", "peerd::tell_app_metrics", "peerd::tell_replica_logs", "peerd::tell_stored_request",
     "peerd::tell_app_version", "peerd::tell_app_warnings", "peerd::tell_functions_key", "peerd::check_app_request", "peerd::check_schedule",
-    "peerd::ask_about_function",
+    "peerd::ask_about_function", "peerd::pause_schedule", "peerd::confirm_restored",
     // Storage
     "peerd::find_volume", "peerd::find_volume_pins", "peerd::forget_volume", "peerd::list_shares", "peerd::require_unused_volume",
     "peerd::set_share", "peerd::survey_storage", "peerd::tell_volume_states", "peerd::use_kept_files", "peerd::use_storage",
@@ -52,7 +53,10 @@ covey::task<std::vector<audit_entry>> tell_audit_log(covey::context& ctx, std::u
     constexpr std::uint32_t max_entries = 100'000;
     const caller who = require_submitter(ctx);
     limit = std::min(limit, max_entries);
-    const auto read = [&who, limit, &log = state_service<audit_log>()] { return log.read(who, limit); };
+    auto& records = state_service<record_store>();
+    std::string replicated;
+    if (records.status().store != 0) replicated = co_await read_replicated_audit(records);
+    const auto read = [&, &log = state_service<audit_log>()] { return log.read(who, limit, replicated); };
     std::vector<audit_entry> entries = co_await covey::blocking(read);
     for (audit_entry& each : entries) {
         if (!owner_in(each.object).empty()) each.object = who.shown(each.object);

@@ -1,9 +1,7 @@
 #include <peerd/apps/schedules.hpp>
 
-#include <peerd/apps/schedule_options.hpp>
 #include <peerd/apps/secrets.hpp>
 #include <peerd/apps/stored_formats.hpp>
-#include <peerd/bundles/exclusions.hpp>
 #include <peerd/common/audit_log.hpp>
 #include <peerd/common/failure.hpp>
 #include <peerd/common/observer.hpp>
@@ -70,6 +68,7 @@ covey::task<void> advance_schedule(job_service& service, std::string name) {
     const schedule_step step = step_schedule(schedule.rule, schedule.progress, now, !previous.empty());
     if (step.next == schedule.progress) co_return;
     job_record job = decode_job(schedule.job);
+    if (job.spec.settings.is_paused) co_return;
     const std::uint64_t setbacks = job.spec.settings.setbacks.value_or(0);
     if (step.submits) {
         job.spec.id = scheduled_job_id(name, step.next.started);
@@ -86,6 +85,20 @@ covey::task<void> advance_schedule(job_service& service, std::string name) {
     schedule.progress = step.next;
     const std::optional<std::string> value = encode_schedule(schedule);
     co_await service.records().put(key, stored.version, value);
+}
+
+/// Releases up to 0.6 did not store where a job's files came from, so this returns what its manifest says. Blocks.
+source_options sources_of_bundle(program_store& store, const job_spec& spec) {
+    source_options all;
+    const std::optional<std::string> path = store.peek(spec.program);
+    const std::optional<bundle_manifest> manifest = path ? read_manifest(*path) : std::nullopt;
+    if (path ? manifest && !manifest->files.empty() : !spec.blobs.empty()) all[unknown_files] = {};
+    if (manifest && !manifest->layers.empty()) all[unknown_image] = {};
+    if (!path || !manifest) return all;
+    const std::string text = covey::detail::images::read_text(*path, bundle_manifest::max_bytes);
+    for (const std::string& each : exclusions_in_manifest(std::string_view(text).substr(bundle_manifest::magic.size())))
+        all["--exclude"].push_back(each);
+    return all;
 }
 
 /// Gives the name and the job their stored forms. Throws if they or the rule are not valid.
@@ -130,6 +143,7 @@ covey::task<void> run_schedules(job_service& service) {
             try {
                 const schedule_record schedule = decode_schedule(each.second.value);
                 const std::string name = each.first.substr(prefix.size());
+                if (decode_job(schedule.job).spec.settings.is_paused) continue;
                 if (is_due(schedule.rule, schedule.progress, wall_clock_ms() / 1000)) co_await advance_schedule(service, name);
                 reported.erase(each.first);
             } catch (const std::exception& e) {
@@ -140,20 +154,48 @@ covey::task<void> run_schedules(job_service& service) {
     }
 }
 
-covey::task<std::vector<std::string>> tell_schedule_options(covey::context& ctx, std::string name) {
-    const std::string key = schedule_key(require_submitter(ctx).own(name));
+covey::task<std::optional<stored_request>> tell_stored_request(covey::context& ctx, std::string name, bool is_schedule) {
+    const caller who = require_submitter(ctx);
     auto& service = state_service<job_service>();
-    const record stored = co_await service.records().get(key);
-    if (stored.version == 0) co_return std::vector<std::string>();
-    const auto read = [&] {
-        const schedule_record schedule = decode_schedule(stored.value);
-        const job_spec spec = decode_job(schedule.job).spec;
-        const std::optional<std::string> path = service.files().store().peek(spec.program);
-        std::vector<std::string> all = options_of_schedule(schedule.rule, spec, path ? read_manifest(*path) : std::nullopt);
-        if (path) std::ranges::move(read_exclusions(*path), std::back_inserter(all));
-        return all;
-    };
-    co_return co_await covey::blocking(read);
+    name = who.own(name);
+    std::optional<job_record> job;
+    schedule_rule rule;
+    if (is_schedule) {
+        const std::string key = schedule_key(name);
+        const record stored = co_await service.records().get(key);
+        if (stored.version != 0) job = decode_job(decode_schedule(stored.value).job);
+        if (stored.version != 0) rule = decode_schedule(stored.value).rule;
+    } else {
+        job = co_await service.find(name);
+    }
+    if (!job) co_return std::nullopt;
+    const auto add_sources = [&] { job->spec.settings.sources = sources_of_bundle(service.files().store(), job->spec); };
+    if (!job->spec.settings.contents) co_await covey::blocking(add_sources);
+    co_return stored_request{show_job(who, std::move(*job)).spec, rule};
+}
+
+covey::task<bool> pause_schedule(covey::context& ctx, std::string name, bool pauses) {
+    constexpr int max_attempts = 10;
+    const caller who = require_submitter(ctx);
+    auto& records = state_service<record_store>();
+    name = who.own(name);
+    const std::string key = schedule_key(name);
+    for (int attempt = 0; attempt < max_attempts; ++attempt) {
+        const record stored = co_await records.get(key);
+        if (stored.version == 0) co_return false;
+        schedule_record schedule = decode_schedule(stored.value);
+        job_record job = decode_job(schedule.job);
+        if (std::exchange(job.spec.settings.is_paused, pauses) == pauses) {
+            if (attempt != 0) audit(who, pauses ? "schedule pause" : "schedule resume", name);
+            co_return true;
+        }
+        schedule.job = encode_job(job);
+        schedule.progress.pending = 0;
+        schedule.progress.handled = std::max(schedule.progress.handled, wall_clock_ms() / 1000);
+        const std::optional<std::string> value = encode_schedule(schedule);
+        co_await records.put(key, stored.version, value);
+    }
+    throw_failure(failure_code::timed_out, "the record store did not confirm the change", "try again");
 }
 
 covey::task<void> check_schedule(covey::context& ctx, std::string name, schedule_rule rule, job_spec spec) {
@@ -180,6 +222,7 @@ covey::task<std::int64_t> add_schedule(covey::context& ctx, std::string name, sc
         const schedule_record replaced = decode_schedule(all.at(key).value);
         schedule.progress = replaced.progress;
         job.spec.settings.setbacks = decode_job(replaced.job).spec.settings.setbacks;
+        job.spec.settings.is_paused = decode_job(replaced.job).spec.settings.is_paused;
     }
     schedule.job = encode_job(job);
     schedule.progress.handled = std::max(schedule.progress.handled, wall_clock_ms() / 1000);
@@ -235,6 +278,11 @@ covey::task<std::vector<schedule_summary>> list_schedules(covey::context& ctx) {
         try {
             const schedule_record schedule = decode_schedule(each.second.value);
             summary = {summary.name, schedule.rule, schedule.progress, decode_job(schedule.job).spec.argv.at(0), next_firing_of(schedule)};
+            summary.job = show_job(who, decode_job(schedule.job)).spec;
+            for (std::string& variable : summary.job.environment) variable = variable_name(variable);
+            const std::string last = scheduled_job_id(name, schedule.progress.started);
+            const std::optional<job_record> job = co_await state_service<job_service>().find(last);
+            if (job) summary.last_result = phase_name(job->phase);
             if (schedule.progress.pending == 0) continue;
             job_spec spec = decode_job(schedule.job).spec;
             spec.id = scheduled_job_id(name, schedule.progress.pending);
@@ -252,7 +300,8 @@ covey::task<std::vector<schedule_summary>> list_schedules(covey::context& ctx) {
 
 }  // namespace peerd
 
-template struct covey::expose<peerd::tell_schedule_options>;
+template struct covey::expose<peerd::tell_stored_request>;
+template struct covey::expose<peerd::pause_schedule>;
 template struct covey::expose<peerd::add_schedule>;
 template struct covey::expose<peerd::check_schedule>;
 template struct covey::expose<peerd::run_schedule>;

@@ -12,7 +12,15 @@ struct schedule_summary {
     schedule_rule rule;
     schedule_progress progress;
     std::string program;
-    std::int64_t next = 0;  ///< 0: the record cannot be read or its job is refused, and `program` says why
+    std::int64_t next = 0;      ///< 0: the record cannot be read or its job is refused, and `program` says why
+    job_spec job{};             ///< without the values of its variables
+    std::string last_result{};  ///< the state of its latest firing's job, if that is known
+};
+
+/// Sent in calls.
+struct stored_request {
+    job_spec spec;
+    schedule_rule rule{};  ///< of a schedule
 };
 
 /// Returns whether the job was submitted by `peerd schedule run`.
@@ -33,6 +41,10 @@ covey::task<void> check_schedule(covey::context& ctx, std::string name, schedule
 /// Submits its job now, and returns the id. Throws if that would overlap against the schedule's policy, unless `is_forced`.
 covey::task<std::string> run_schedule(covey::context& ctx, std::string name, std::string by, bool is_forced);
 covey::task<bool> remove_schedule(covey::context& ctx, std::string name);
+/// A paused schedule does not fire, and does not make up for that later. Returns false if there is no such schedule.
+covey::task<bool> pause_schedule(covey::context& ctx, std::string name, bool pauses);
+/// Returns the schedule or job with that name, for a request that keeps its options.
+covey::task<std::optional<stored_request>> tell_stored_request(covey::context& ctx, std::string name, bool is_schedule);
 covey::task<std::vector<schedule_summary>> list_schedules(covey::context& ctx);
 
 }  // namespace peerd

@@ -5,6 +5,7 @@
 #include <peerd/common/audit_log.hpp>
 #include <peerd/common/failure.hpp>
 #include <peerd/jobs/job_service.hpp>
+#include <peerd/jobs/restored_access.hpp>
 #include <peerd/jobs/shares.hpp>
 #include <peerd/records/record_changes.hpp>
 
@@ -62,6 +63,7 @@ covey::task<void> secret_store::add_to_job(const job_spec& spec, launch_options&
         throw;
     }
     launch.variables.insert(launch.variables.end(), variables.begin(), variables.end());
+    for (const std::string& each : variables) launch.secrets.push_back(each.substr(each.find('=') + 1));
 }
 
 std::string secret_store::open(const std::string& name, const record_map& sealed) const {
@@ -96,6 +98,12 @@ covey::task<std::vector<std::string>> secret_store::reveal(std::vector<std::stri
     for (const std::string& name : names) {
         const std::string key = secret_key_of(name);
         const record stored = co_await m_records.get(key);
+        const std::string held = suspended_prefix + key;
+        record suspended;
+        if (stored.version == 0) suspended = co_await m_records.get(held);
+        if (suspended.version != 0)
+            throw_failure(failure_code::conflict, "the secret " + name + " is from a backup, and may have been replaced since",
+                          "set it again, or run `peerd confirm " + name + "`");
         std::string value = open(name, {{key, stored}});
         std::string variable = without_owner(name);
         if (variable == token_secret && value.find('\n') != value.npos && !tokens_in(value).empty()) value = tokens_in(value).front();
@@ -129,6 +137,7 @@ covey::task<void> set_secret(covey::context& ctx, std::string name, std::string 
     co_await check_new_token(records, name, value);
     record_changes changes;
     changes[key] = seal_secret(state_service<secret_store>().keys().front(), name, value);
+    changes[suspended_prefix + key] = std::nullopt;
     const bool has_existed = co_await overwrite_records(records, changes);
     audit(who, has_existed ? "secret replace" : "secret set", name);
     co_await refresh_daemons(records);  // gateways use the new value when this returns
@@ -166,7 +175,8 @@ covey::task<bool> remove_secret(covey::context& ctx, std::string name) {
     const caller who = require_submitter(ctx);
     name = who.own(name);
     record_changes changes;
-    changes[secret_key_of(name)] = changes[share_key(shared_kind::secret, name)] = std::nullopt;
+    for (const std::string& key : {secret_key_of(name), share_key(shared_kind::secret, name)})
+        changes[key] = changes[suspended_prefix + key] = std::nullopt;
     const bool has_existed = co_await overwrite_records(state_service<record_store>(), changes);
     if (has_existed) audit(who, "secret remove", name);
     if (has_existed) co_await refresh_daemons(state_service<record_store>());  // gateways refuse a token when this returns

@@ -22,7 +22,8 @@ held_job::held_job(observer& looking, job_record submitted)
         const bool is_exact = m_job.spec.settings.attachment == "input" && max_peers_of(m_job.spec) == 1 && !mesh.json;
         return wait_for_job(
             m_looking, mesh, id(),
-            log_options{.tail = {}, .gives_up = &m_is_released, .hold = m_log_hold.number(), .must_be_whole = true, .is_exact = is_exact});
+            log_options{
+                .tail = {}, .gives_up = &m_is_released, .hold = m_log_hold.number(), .accepts_all_starts = true, .is_exact = is_exact});
     });
     m_ended = following->get_future();
     m_follower = start_without_signals([following] { (*following)(); });

@@ -1,11 +1,10 @@
 #include <peerd/bundles/bundle.hpp>
 
-#include <peerd/bundles/exclusions.hpp>
 #include <peerd/bundles/image.hpp>
 #include <peerd/bundles/installed_tools.hpp>
 #include <peerd/bundles/job_sources.hpp>
 #include <peerd/bundles/libraries.hpp>
-#include <peerd/bundles/live_files.hpp>
+#include <peerd/bundles/special_files.hpp>
 #include <peerd/common/failure.hpp>
 
 #include <algorithm>
@@ -15,12 +14,28 @@
 #include <map>
 #include <stdexcept>
 #include <system_error>
+#include <tuple>
 
 namespace peerd {
 
 namespace {
 
 namespace fs = std::filesystem;
+
+/// Its size, and the time of its last change.
+using file_state = std::tuple<off_t, std::time_t, long>;
+
+file_state state_of_file(const std::string& path) {
+    struct stat info{};
+    stat(path.c_str(), &info);
+    return {info.st_size, info.st_mtim.tv_sec, info.st_mtim.tv_nsec};
+}
+
+void require_unchanged(const std::string& path, const file_state& before) {
+    if (state_of_file(path) != before)
+        throw_failure(failure_code::conflict, path + " has changed while it was read",
+                      "let its writer finish, or leave it out with --exclude");
+}
 
 class bundle_collector {
 public:
@@ -45,12 +60,16 @@ public:
         if (options.has_image()) all.image = build_image(options);
         if (all.image) add_image(*all.image);
         add_files(sources, named);
-        warn_of_live_files(m_read);
+        m_manifest.host_directory = options.host_directory;
         m_manifest.place = find_among_files(sources, options).value_or(options.installed);
         all.program = all.hash = m_manifest.program;
-        all.has_files = !m_manifest.files.empty() || !m_manifest.layers.empty();
-        if (all.has_files || !m_manifest.libraries.empty() || !m_manifest.named.empty() || !m_manifest.place.path.empty()) {
-            const std::string encoded = with_exclusions(m_manifest.encode(), options.excluded);
+        all.contents = hash_without_times();
+        for (const auto* const list : {&sources, &named}) {
+            for (const auto& each : *list) all.names.push_back(each.first);
+        }
+        if (!all.names.empty() || all.image || !m_manifest.libraries.empty() || !m_manifest.place.path.empty() ||
+            !options.host_directory.empty()) {
+            const std::string encoded = m_manifest.encode();
             bundle_manifest::decode(encoded);  // the daemons would refuse it for the same reasons
             all.hash = add_data(encoded);
         }
@@ -63,6 +82,16 @@ public:
 private:
     static constexpr std::uint64_t max_packed_file_bytes = 64 << 10;
     static constexpr std::size_t pack_bytes = std::size_t{2} << 20;
+
+    std::string hash_without_times() const {
+        bundle_manifest timeless = m_manifest;
+        for (auto* const list : {&timeless.files, &timeless.named}) {
+            for (bundle_manifest::file& each : *list) each.modified_ns.reset();
+        }
+        hasher content;
+        content.add(timeless.encode());
+        return content.finish();
+    }
 
     void add_image(const layered_image& image) {
         for (const auto& [hash, path] : image.layers) m_blobs.emplace(hash, bundle::blob{hash, fs::file_size(path), path, {}});
@@ -87,8 +116,18 @@ private:
     }
 
     void add_files(const job_sources& sources, const job_sources& named) {
-        for (const auto& [name, source] : sources) add_file(m_manifest.files, name, source);
-        for (const auto& [word, source] : named) add_file(m_manifest.named, word, source);
+        for (const auto& [list, all] : {std::pair(&m_manifest.files, &sources), std::pair(&m_manifest.named, &named)}) {
+            // A database and its journals must be of one moment.
+            std::vector<std::pair<std::string, file_state>> databases;
+            for (const auto& [name, source] : *all) {
+                if (!source.link.empty()) continue;
+                for (const std::string& suffix : find_local_journals(source.path)) {
+                    for (const std::string& each : {source.path, source.path + suffix}) databases.emplace_back(each, state_of_file(each));
+                }
+            }
+            for (const auto& [name, source] : *all) add_file(*list, name, source);
+            for (const auto& [path, before] : databases) require_unchanged(path, before);
+        }
         if (!m_packed.empty()) finish_pack();
     }
 
@@ -104,17 +143,18 @@ private:
         if (!file.link.empty()) return;
         file.mode = info.st_mode & (S_ISDIR(info.st_mode) ? 03777U : 0777U);
         if (S_ISDIR(info.st_mode)) return;
-        m_read.insert(source.path);
+        const file_state before{info.st_size, info.st_mtim.tv_sec, info.st_mtim.tv_nsec};
         file.bytes = static_cast<std::uint64_t>(info.st_size);
         file.is_executable = (info.st_mode & S_IXUSR) != 0;
         if (file.bytes > max_packed_file_bytes) {
             file.blob = add_blob(source.path);
-            return;
+            return require_unchanged(source.path, before);
         }
         file.offset = m_pack.size();
         m_pack.resize(m_pack.size() + file.bytes);
         if (!std::ifstream(source.path, std::ios::binary).read(m_pack.data() + file.offset, static_cast<std::streamsize>(file.bytes)))
             throw std::runtime_error("cannot read " + source.path);
+        require_unchanged(source.path, before);
         m_packed.emplace_back(&to, to.size() - 1);
         if (m_pack.size() >= pack_bytes) finish_pack();
     }
@@ -130,7 +170,8 @@ private:
         if (options.executable.empty() || sources.empty()) return std::nullopt;
         const fs::path file = options.executable;
         const fs::path top = fs::canonical(options.working_directory.empty() ? "." : options.working_directory);
-        const std::string name = (fs::canonical(fs::absolute(file).parent_path()) / file.filename()).lexically_relative(top);
+        std::string name = options.executable_destination;
+        if (name.empty()) name = (fs::canonical(fs::absolute(file).parent_path()) / file.filename()).lexically_relative(top);
         const std::string real = resolve_destination(sources, name).value_or("");
         if (!sources.contains(real) || !fs::equivalent(sources.at(real).path, file)) return std::nullopt;
         const elf_summary binary = read_elf(file);
@@ -142,7 +183,6 @@ private:
 
     bundle_manifest m_manifest;
     std::map<std::string, bundle::blob> m_blobs;
-    std::set<std::string> m_read;  // the paths of the regular files
     std::string m_pack;
     std::vector<std::pair<std::vector<bundle_manifest::file>*, std::size_t>> m_packed;  // the files in m_pack, by list and index
 };

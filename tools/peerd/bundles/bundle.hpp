@@ -32,6 +32,7 @@ struct program_place {
 struct bundle_options {
     std::vector<std::string> files;      ///< "SOURCE" or "SOURCE=DESTINATION"
     std::string working_directory;       ///< its contents become the job's working directory
+    std::string host_directory;          ///< the job starts in this folder of its hosts instead
     std::vector<std::string> libraries;  ///< those that the program loads with dlopen
     std::string image;                   ///< as for covey::image::from
     bool no_libraries = false;
@@ -39,15 +40,17 @@ struct bundle_options {
     std::string pip;    ///< a requirements file, pyproject.toml, uv.lock or script
     bool rebuilds = false;
     std::shared_ptr<const layered_image> built;  ///< what those describe, if it has been built already
-    std::vector<std::string> excluded;           ///< from `working_directory` and `named`, as lines of .gitignore
+    std::vector<std::string> excluded;           ///< from `working_directory`, folders of `files`, and `named`, as lines of .gitignore
     /// The script that the command line names.
     struct script_file {
         std::string source;
         std::string destination;  ///< other files with that name are preferred; empty: it goes among the libraries
     } script;
-    std::vector<std::string> named;  ///< the arguments that name files of this machine or of `working_directory`
-    std::string executable;          ///< the path of the program that the command line names
-    program_place installed;         ///< of that; it does not count if the job's files have it
+    std::vector<std::string> named;      ///< the arguments that name files of this machine or of `working_directory`
+    std::string executable;              ///< the path of the program that the command line names
+    std::string executable_destination;  ///< of that, if it is a script that is sent among the files
+    std::size_t image_words = 0;         ///< so many words of the command line are its image's entry point or default arguments
+    program_place installed;             ///< of that; it does not count if the job's files have it
 
     std::vector<std::string> pip_choices;  ///< for the project in `pip`, such as --extra=NAME
 
@@ -56,7 +59,7 @@ struct bundle_options {
 
 /// The stored description of a bundle. It is a blob itself, whose hash identifies the bundle.
 struct bundle_manifest {
-    static constexpr unsigned version = 3;
+    static constexpr unsigned version = 4;
     static constexpr std::string_view magic{"\0covey-bundle\n", 14};
     static constexpr std::size_t max_bytes = std::size_t{32} << 20;
 
@@ -86,8 +89,10 @@ struct bundle_manifest {
     std::string command;                   ///< the path of a program of the image
     std::string directory;                 ///< of the image, in which that starts if the job has no files
     bool has_base = true;                  ///< false: the layers only add packages to the host's system
-    std::vector<file> named;               ///< for a host that lacks a file that an argument names; `path` is that argument
+    /// Files that arguments name, apart from `files`. `path` is that argument. One with a `link` is that entry of `files`.
+    std::vector<file> named;
     program_place place;
+    std::string host_directory;  ///< not empty: the job starts in this folder of its host
 
     std::string encode() const;
     /// Throws std::runtime_error for a damaged or newer manifest, and for a path that leaves the job's folder.
@@ -107,7 +112,8 @@ struct bundle {
 
     std::string hash;                            ///< of the manifest, or of a program that needs nothing else
     std::string program;                         ///< the hash of the program alone
-    bool has_files = false;                      ///< or an image
+    std::string contents;                        ///< a hash of all but the times of its files
+    std::vector<std::string> names;              ///< of the files and arguments that it has, sorted
     std::vector<blob> blobs;                     ///< the one named by `hash` is last
     std::shared_ptr<const layered_image> image;  ///< keeps the files of the layers
 

@@ -27,11 +27,12 @@ void check_manifest(const bundle_manifest& manifest) {
     for (const std::string& each : manifest.blobs()) require_in_manifest(is_hash(each), "a part has no SHA-256 hash");
     for (const std::string& each : manifest.environment)
         require_in_manifest(each.find('=') != std::string::npos, "a variable has no value");
-    for (const std::string& each : {manifest.command, manifest.directory})
-        require_in_manifest(each.empty() || each.starts_with('/'), "a path in the image is not absolute");
+    for (const std::string& each : {manifest.command, manifest.directory, manifest.host_directory})
+        require_in_manifest(each.empty() || each.starts_with('/'), "a path in the image or on the host is not absolute");
     require_in_manifest((manifest.command.empty() && manifest.has_base) || !manifest.layers.empty(), "the image has no layers");
     for (const auto& each : manifest.named) {
-        require_in_manifest(is_file_name(each.path.substr(each.path.rfind('/') + 1)) && !each.blob.empty(), "an argument names no file");
+        const bool has_contents = !each.blob.empty() || is_contained_path(each.link);
+        require_in_manifest(is_file_name(each.path.substr(each.path.rfind('/') + 1)) && has_contents, "an argument names no file");
     }
     const program_place& place = manifest.place;
     if (place.path.empty()) return;
@@ -100,6 +101,7 @@ std::string bundle_manifest::encode() const {
         all["libraries"].push_back({{"name", each.name}, {"blob", each.blob}, {"fallback", each.is_fallback}});
     for (const file& each : files) all["files"].push_back(encode_file(each));
     for (const file& each : named) all["named"].push_back(encode_file(each));
+    if (!host_directory.empty()) all["host_directory"] = host_directory;
     if (!place.path.empty())
         all["place"] = {{"path", place.path}, {"hash", place.hash}, {"any", place.is_any_version}, {"environment", place.environment}};
     try {
@@ -125,6 +127,7 @@ bundle_manifest bundle_manifest::decode(std::string_view bytes) {
             all.at("directory").get_to(manifest.directory);
             all.at("base").get_to(manifest.has_base);
         }
+        manifest.host_directory = all.value("host_directory", "");
         all.at("name").get_to(manifest.name);
         all.at("program").get_to(manifest.program);
         all.at("layers").get_to(manifest.layers);
@@ -148,10 +151,11 @@ std::vector<std::string> bundle_manifest::blobs() const {
     std::set<std::string> all(layers.begin(), layers.end());
     if (command.empty()) all.insert(program);
     for (const library& each : libraries) all.insert(each.blob);
-    for (const file& each : files) {
-        if (!each.blob.empty()) all.insert(each.blob);
+    for (const auto* const list : {&files, &named}) {
+        for (const file& each : *list) {
+            if (!each.blob.empty()) all.insert(each.blob);
+        }
     }
-    for (const file& each : named) all.insert(each.blob);
     return {all.begin(), all.end()};
 }
 

@@ -23,7 +23,9 @@ sent_items list_contents(const bundle& what) {
     for (const bundle_manifest::file& each : manifest.files) {
         all.push_back({!each.link.empty() ? "link" : each.blob.empty() ? "folder" : "file", each.path, each.bytes});
     }
-    for (const bundle_manifest::file& each : manifest.named) all.push_back({"file", each.path, each.bytes});
+    for (const bundle_manifest::file& each : manifest.named) {
+        if (each.link.empty()) all.push_back({"file", each.path, each.bytes});
+    }
     for (const std::string& each : manifest.layers) all.push_back({"layer", each, blobs.at(each)->bytes});
     return all;
 }

@@ -1,4 +1,4 @@
-// The patterns of a .gitignore file. No I/O.
+// The patterns of --exclude, which are written as in a .gitignore file. No I/O.
 #pragma once
 
 #include <optional>

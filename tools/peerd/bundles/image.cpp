@@ -35,15 +35,14 @@ std::string folder_of_project(const std::string& file, const bundle_options& opt
 }
 
 /// Neither pip nor uv reads these for a pyproject.toml.
-void warn_of_unused_locks(const std::filesystem::path& project) {
+void refuse_unused_locks(const std::filesystem::path& project) {
     const auto has = [&project](const char* name) { return std::filesystem::exists(project.parent_path() / name); };
     if (project.extension() != ".toml" || has("uv.lock")) return;
     for (const char* const lock : {"poetry.lock", "pdm.lock", "Pipfile.lock", "pixi.lock", "pylock.toml", "requirements.lock"}) {
-        if (!has(lock)) continue;
-        std::fprintf(stderr,
-                     "peerd: warning: %s is not used, so the job may get other versions; give --pip a requirements file with the locked "
-                     "ones, as from `poetry export` or `pip freeze --exclude-editable`\n",
-                     lock);
+        if (has(lock))
+            throw_failure(
+                failure_code::bad_argument, lock + std::string(" would not be used, so the job could get other versions"),
+                "give --pip a requirements file with the locked ones, as from `poetry export` or `pip freeze --exclude-editable`");
     }
 }
 
@@ -124,7 +123,7 @@ std::shared_ptr<const layered_image> build_image(const bundle_options& options, 
     const bool is_project = !list.empty() && images::is_python_project(list);
     if (!options.pip_choices.empty() && !is_project)
         throw std::runtime_error("extras and groups need --pip with a pyproject.toml or uv.lock");
-    if (is_project) warn_of_unused_locks(list);
+    if (is_project) refuse_unused_locks(list);
     if (!list.empty()) {
         std::vector<std::string> arguments{"--requirement", images::absolute_path(list)};
         arguments.insert(arguments.end(), options.pip_choices.begin(), options.pip_choices.end());

@@ -3,13 +3,14 @@
 
 #include <peerd/bundles/bundle.hpp>
 
+#include <filesystem>
 #include <map>
 
 namespace peerd {
 
 struct job_source {
     std::string path;
-    std::string link{};  ///< not empty: it becomes a link with this target
+    std::string link{};  ///< not empty: it becomes a link with this target, or an argument stands for this file of the job
 };
 /// By destination.
 using job_sources = std::map<std::string, job_source>;
@@ -19,6 +20,8 @@ struct chosen_sources {
     job_sources named;  ///< those of `options.named` that are sent apart from the files, by argument
 };
 
+/// Returns the source and the destination of a --files. Blocks. Throws std::runtime_error.
+std::pair<std::filesystem::path, std::string> parse_files_option(const std::string& option);
 /// Says on standard error what is left out, and what the arguments add. Blocks. Throws std::runtime_error.
 chosen_sources choose_job_sources(const bundle_options& options);
 /// Warns of each --files that a process which uses the originals does not find at its destination. Blocks.

@@ -86,8 +86,7 @@ std::vector<std::string> job_environment(const std::vector<std::string>& given) 
         } else if (each.find('=') != std::string::npos) {
             all.push_back(each);
         } else if (std::ranges::none_of(given, [&each](const std::string& other) { return other.starts_with(each + "="); })) {
-            std::fprintf(stderr, "peerd: warning: --env %s copies nothing, because it is not set here; export it, or give a value\n",
-                         each.c_str());
+            throw start_failure{"--env " + each + " has nothing to copy, because it is not set here; export it, or give a value", 2};
         }
     }
     return all;

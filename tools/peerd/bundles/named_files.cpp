@@ -5,7 +5,6 @@
 #include <nlohmann/json.hpp>
 
 #include <algorithm>
-#include <cstdio>
 #include <filesystem>
 #include <set>
 #include <sstream>
@@ -70,22 +69,6 @@ std::string list_of_names(const std::vector<std::string>& names, std::size_t max
     for (std::size_t i = 0; i < std::min(names.size(), max_named); ++i) text.append(i == 0 ? "" : ", ").append(names[i]);
     if (names.size() > max_named) text += " and " + std::to_string(names.size() - max_named) + " more";
     return covey::util::printable(text);
-}
-
-bool named_file_budget::admits(const std::string& word, const std::string& source) {
-    const std::uint64_t bytes = fs::file_size(source);
-    const bool fits = m_bytes + bytes <= max_mib << 20;
-    if (fits) m_bytes += bytes;
-    if (!fits) m_refused.push_back(word);
-    return fits;
-}
-
-void named_file_budget::report() const {
-    if (m_refused.empty()) return;
-    const std::string others = m_refused.size() == 1 ? "" : " and " + std::to_string(m_refused.size() - 1) + " more";
-    std::fprintf(stderr,
-                 "peerd: the hosts need their own %s%s, because the files that the arguments name exceed %d MiB; --files sends any\n",
-                 covey::util::printable(m_refused[0]).c_str(), others.c_str(), static_cast<int>(max_mib));
 }
 
 }  // namespace peerd

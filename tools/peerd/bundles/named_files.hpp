@@ -18,19 +18,4 @@ std::string path_in_working_directory(const std::string& word);
 /// Returns the first `max_named` for a message.
 std::string list_of_names(const std::vector<std::string>& names, std::size_t max_named = 8);
 
-/// Large files are probably on a shared disk, so they are sent only on request.
-class named_file_budget {
-public:
-    /// Blocks.
-    bool admits(const std::string& word, const std::string& source);
-    /// Says on standard error which were too large.
-    void report() const;
-
-private:
-    static constexpr std::uint64_t max_mib = 128;
-
-    std::uint64_t m_bytes = 0;
-    std::vector<std::string> m_refused;
-};
-
 }  // namespace peerd

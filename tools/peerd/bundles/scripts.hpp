@@ -6,8 +6,8 @@
 namespace peerd {
 
 struct job_outline {
-    std::vector<std::string> environment;
-    bool has_ranks = false;              ///< their script is always a file of the working directory
+    std::vector<std::string>& environment;
+    bool has_ranks = false;
     std::vector<std::string> volumes{};  ///< their paths
     std::vector<std::string> outputs{};
 };
@@ -21,7 +21,7 @@ void use_python_of_image(std::vector<std::string>& argv, bundle_options& options
 std::string locate_local_script(std::vector<std::string>& argv, const bundle_options& options, bool has_other_hosts);
 
 /// As collect_program. It also collects the script and the other files that the arguments name, and if needed a starter_script in place
-/// of the interpreter. It changes `argv` to match.
+/// of the interpreter. It changes `argv` and the job's environment to match.
 bundle collect_command_line(std::vector<std::string>& argv, bundle_options options, const job_outline& job);
 
 }  // namespace peerd

@@ -36,7 +36,7 @@ bool has_shell_name(const std::string& assignment) {
 
 }  // namespace
 
-void warn_of_editable_install(const std::string& python, const std::string& folder, const std::string& modules) try {
+std::string module_path_for_copy(const std::string& python, const std::string& folder, const std::string& modules) try {
     // An editable install adds to sys.path, or has an import hook with a MAPPING.
     constexpr const char* find_folders =
         "import os, sys\n"
@@ -48,14 +48,11 @@ void warn_of_editable_install(const std::string& python, const std::string& fold
         "given = [p for p in sys.argv[2].split(':') if p]\n"
         "found = sorted(p for p in found - set(map(os.path.normpath, given)) if not p.startswith('..'))\n"
         "print(':'.join(found and found + given), end='')";
-    const std::string found =
-        covey::util::tool({python, "-c", find_folders, folder, modules}, {.variables = {"PYTHONPATH"}, .timeout = std::chrono::seconds(30)})
-            .finish(python);
-    if (found.empty()) return;
-    std::fprintf(stderr, "peerd: warning: an editable install makes the job import from your folder instead of its copy; add --env %s\n",
-                 shell_line({"PYTHONPATH=" + found}).c_str());
+    return covey::util::tool({python, "-c", find_folders, folder, modules},
+                             {.variables = {"PYTHONPATH"}, .timeout = std::chrono::seconds(30)})
+        .finish(python);
 } catch (const std::runtime_error&) {
-    // It does not work here, so the hosts' own is meant.
+    return "";  // it does not work here, so the hosts' own is meant
 }
 
 void starter_script::choose_script(const std::string& copy) {
@@ -94,15 +91,6 @@ void starter_script::compare_python(const std::string& python) {
                " < /dev/null 2> /dev/null)\" = " + shell_line({own}) + " ] ||\n" +
                "    printf 'peerd: warning: %s on this host has another version or other packages than your %s; %s\\n' " +
                "\"$(command -v \"$covey_run\")\" " + shell_line({python, "send yours with --pip, --conda or --image"}) + " >&2\n";
-}
-
-void starter_script::fall_back_to_copy(std::size_t at, const std::string& script) {
-    const std::string own = shell_line({script}), copy = copy_of(script);
-    m_lines += "if [ -e " + own + " ]; then\n    cmp -s -- " + own + " " + copy + " 2> /dev/null || [ $? != 1 ] || " +
-               warning_command("this host's " + script + " runs, which differs from yours; send yours with --files or --working-dir") +
-               "\nelse\n    covey_at=0\n    for covey_word; do\n        shift\n        covey_at=$((covey_at + 1))\n" +
-               "        [ $covey_at != " + std::to_string(at) + " ] || covey_word=" + copy +
-               "\n        set -- \"$@\" \"$covey_word\"\n    done\nfi\n";
 }
 
 std::string starter_script::copy_of(const std::string& script) {

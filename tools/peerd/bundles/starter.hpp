@@ -13,9 +13,9 @@ inline constexpr const char* quiet_starter_variable = "COVEY_TASK_QUIET";
 /// The daemon tells a starter in this variable where the host or the job's files have its script.
 inline constexpr const char* script_place_variable = "COVEY_SCRIPT_PLACE";
 
-/// Warns if that Python imports packages from the folder itself, which a job then prefers to its copy of the folder.
-/// `modules` is the job's PYTHONPATH. Blocks.
-void warn_of_editable_install(const std::string& python, const std::string& folder, const std::string& modules);
+/// If that Python imports packages from the folder itself, as after an editable install, returns a PYTHONPATH with which a job imports
+/// them from its copy of the folder. Otherwise returns an empty text. `modules` is the job's PYTHONPATH. Blocks.
+std::string module_path_for_copy(const std::string& python, const std::string& folder, const std::string& modules);
 
 /// Returns the start of a shell's command that sets those of the variables which shells drop, or an empty text.
 std::string restore_variables(const std::vector<std::string>& environment);
@@ -33,8 +33,6 @@ public:
     void choose_interpreter(const std::vector<std::string>& candidates, const std::string& wanted);
     /// Warns unless the chosen interpreter has the version and packages of `python` on this machine. Blocks.
     void compare_python(const std::string& python);
-    /// Argument number `at` names `script`. Where the host lacks that, the copy among the bundle's libraries takes its place.
-    void fall_back_to_copy(std::size_t at, const std::string& script);
 
     /// Returns the whole script, which runs `command` with its own arguments. `environment`: of the job.
     std::string finish(const std::string& command, const std::vector<std::string>& environment) const;

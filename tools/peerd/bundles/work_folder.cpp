@@ -39,7 +39,8 @@ void set_mode_and_time(const std::string& path, const bundle_manifest::file& ent
 }
 
 std::size_t stamp_of_state(const std::string& name, std::uint64_t bytes, timespec time) {
-    return stamp_of_name(name + "//" + std::to_string(bytes) + "/" + std::to_string(time.tv_sec) + "." + std::to_string(time.tv_nsec));
+    return std::hash<std::string>()(name + "//" + std::to_string(bytes) + "/" + std::to_string(time.tv_sec) + "." +
+                                    std::to_string(time.tv_nsec));
 }
 
 }  // namespace
@@ -75,10 +76,13 @@ std::vector<std::size_t> write_files(program_store& store, const std::vector<bun
         if (!each.link.empty()) fs::create_symlink(each.link, fs::path(root) / each.path);
     }
     std::vector<std::size_t> stamps;
+    std::set<fs::path> folders;
     for (const bundle_manifest::file& each : files) {
         set_mode_and_time(root + "/" + each.path, each);
-        if (each.blob.empty()) continue;
-        stamps.insert(stamps.end(), {stamp_of_file(root, each.path), stamp_of_name(each.path)});
+        stamps.push_back(stamp_of_file(root, each.path));
+        for (fs::path folder = fs::path(each.path).parent_path(); !folder.empty() && folders.insert(folder).second;
+             folder = folder.parent_path())
+            stamps.push_back(stamp_of_file(root, folder));
         // stamp_task_folder moves the time of a file that is this new.
         if (const std::time_t second = each.modified_ns.value_or(0) / 1'000'000'000; second >= std::time(nullptr))
             stamps.push_back(stamp_of_state(each.path, each.bytes, {second - 1, 999'999'999}));
@@ -91,8 +95,6 @@ std::size_t stamp_of_file(const std::string& root, const std::string& name) {
     lstat((root + "/" + name).c_str(), &info);
     return stamp_of_state(name, static_cast<std::uint64_t>(info.st_size), info.st_mtim);
 }
-
-std::size_t stamp_of_name(const std::string& name) { return std::hash<std::string>()(name); }
 
 void make_mount_point(const std::string& root, const std::string& path) {
     const std::string failure = "cannot put a volume at " + path + ": ";

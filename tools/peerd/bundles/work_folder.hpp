@@ -11,12 +11,10 @@ namespace peerd {
 covey::util::descriptor copy_blob_range(const std::string& blob, std::uint64_t offset, std::uint64_t bytes, const std::filesystem::path& to,
                                         bool is_executable);
 /// Adds the files, folders and links, with their modes and times, to a folder that has no links. Writes nothing through a link. Returns
-/// the `stamp_of_file` and `stamp_of_name` of each file.
+/// the `stamp_of_file` of each.
 std::vector<std::size_t> write_files(program_store& store, const std::vector<bundle_manifest::file>& files, const std::string& root);
 /// Returns a hash of a file's name, size and time.
 std::size_t stamp_of_file(const std::string& root, const std::string& name);
-/// Returns a hash that no change of the file affects.
-std::size_t stamp_of_name(const std::string& name);
 /// Makes an empty folder for a volume at `path` below `root`. It replaces a link that leads to no files of the job.
 void make_mount_point(const std::string& root, const std::string& path);
 

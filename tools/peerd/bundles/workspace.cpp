@@ -8,6 +8,7 @@
 #include <peerd/bundles/work_folder.hpp>
 #include <peerd/common/failure.hpp>
 
+#include <covey/util/hex.hpp>
 #include <covey/util/text.hpp>
 
 #include <algorithm>
@@ -55,51 +56,6 @@ bool check_mount_point(const std::string& root, const std::string& path) {
     return false;
 }
 
-/// Lists the files in the folders of the program and its script. Each name starts with a slash, unlike those of the job's files.
-std::vector<std::string> files_beside_program(const std::string& root) {
-    constexpr std::size_t max_examined = 10'000;
-    std::vector<std::string> found;
-    for (const char* const top : {"/bin", "/lib"}) {
-        std::error_code failure, unknown;
-        if (fs::is_symlink(root + top, unknown)) continue;
-        std::size_t examined = 0;
-        for (fs::recursive_directory_iterator at(root + top, fs::directory_options::skip_permission_denied, failure), end;
-             at != end && ++examined < max_examined; at.increment(failure)) {
-            if (at->path().filename() == "__pycache__") at.disable_recursion_pending();
-            if (fs::is_regular_file(at->symlink_status(unknown))) found.push_back(at->path().string().substr(root.size()));
-        }
-    }
-    return found;
-}
-
-/// Adds the files below `path`, which starts with a slash, under names that start with `shown`. It passes over hidden ones, which are
-/// caches and settings, and follows no link.
-void add_visible_files(const std::string& root, const std::string& path, const std::string& shown, std::set<std::string>& to) {
-    constexpr std::size_t max_examined = 10'000;
-    std::error_code failure, unknown;
-    const std::string top = fs::canonical(root, unknown).string() + path;
-    if (fs::is_symlink(root, unknown) || fs::canonical(top, unknown) != top) return;
-    std::size_t examined = 0;
-    for (fs::recursive_directory_iterator at(top, fs::directory_options::skip_permission_denied, failure), end;
-         at != end && ++examined < max_examined; at.increment(failure)) {
-        const std::string name = at->path().filename();
-        if (name.starts_with('.') || name == "__pycache__") {
-            at.disable_recursion_pending();
-        } else if (fs::is_regular_file(at->symlink_status(unknown))) {
-            to.insert(shown + at->path().string().substr(top.size()));
-        }
-    }
-}
-
-/// Adds the files that processes have written below a folder of their image, as far as their layers are in `workspace`.
-void add_files_of_layers(const std::string& workspace, const std::string& folder, std::set<std::string>& to) {
-    std::error_code failure, unknown;
-    for (fs::directory_iterator at(workspace, failure), end; at != end; at.increment(failure)) {
-        if (at->path().filename().string().starts_with(".layer-") && !at->is_symlink(unknown))
-            add_visible_files(at->path() / "upper", folder, folder, to);
-    }
-}
-
 }  // namespace
 
 workspace::workspace(program_store& store, const std::string& hash, const workspace_layout& layout)
@@ -112,15 +68,12 @@ workspace::workspace(program_store& store, const std::string& hash, const worksp
         manifest.emplace().name = is_contained_path(name) ? name : "program";
         manifest->program = hash;
     }
-    if (!manifest) return;
     m_folder.emplace(store.workspaces());
-    if (!manifest->layers.empty()) use_image(unpack_image(store, manifest->layers), manifest->has_base, manifest->environment);
-    fill(store, *manifest);
-    if (has_base() && manifest->files.empty() && manifest->directory.size() > 1) m_directory = manifest->directory;
-    if (m_is_confined && m_directory.empty()) m_directory = workspace_in_image + "/work";
-    place_named_files(store, *manifest);
-    for (const std::string& each : files_beside_program(m_folder->path())) m_shipped.push_back(stamp_of_name(each));
-    std::sort(m_shipped.begin(), m_shipped.end());
+    fs::create_directory(path() + "/work");
+    if (manifest && !manifest->layers.empty()) use_image(unpack_image(store, manifest->layers), manifest->has_base, manifest->environment);
+    m_directory = folder_as_seen() + "/work";
+    if (manifest) fill(store, *manifest);
+    if (layout.starts_in_own_folder) m_directory = folder_as_seen() + "/work";
     if (!m_is_confined) return;
     if (m_image && !has_base() && !fs::is_directory(fs::symlink_status(m_image->root + launching::packages_path)))
         throw std::runtime_error("invalid bundle: its packages are not a folder");
@@ -130,7 +83,7 @@ workspace::workspace(program_store& store, const std::string& hash, const worksp
 /// The processes may be another user's. The parent of the folder and the store stay private.
 void workspace::open_to_others() const {
     fs::permissions(m_folder->path(), fs::perms(0755));
-    for (const std::string each : {"/bin", "/lib", "/spare", "/named"}) {
+    for (const std::string each : {"/bin", "/lib", "/spare"}) {
         if (!fs::exists(m_folder->path() + each)) continue;
         covey::detail::images::walk(m_folder->path() + each, [](const std::string& path, const struct stat& info) {
             if (!S_ISLNK(info.st_mode)) chmod(path.c_str(), (info.st_mode & 0777) | 0555);
@@ -174,11 +127,14 @@ workspace::~workspace() = default;
 
 void workspace::fill(program_store& store, const bundle_manifest& manifest) {
     const fs::path root = m_folder->path();
-    for (const char* const each : {"bin", "lib", "work"}) fs::create_directory(root / each);
+    for (const char* const each : {"bin", "lib"}) fs::create_directory(root / each);
     m_file = manifest.command;
     if (m_file.empty()) place_program(store, manifest);
     m_shipped = write_files(store, manifest.files, root / "work");
-    if (!manifest.files.empty()) m_directory = folder_as_seen() + "/work";
+    place_named_files(store, manifest);
+    std::ranges::sort(m_shipped);
+    if (has_base() && manifest.files.empty() && manifest.directory.size() > 1) m_directory = manifest.directory;
+    if (!manifest.host_directory.empty()) m_directory = manifest.host_directory;
 }
 
 void workspace::place_program(program_store& store, const bundle_manifest& manifest) {
@@ -214,73 +170,49 @@ void workspace::place_program(program_store& store, const bundle_manifest& manif
     if (!folder.empty() && !is_standard_folder(folder) && folder != wanted.environment) m_first_folders += folder + ":";
 }
 
-/// The host's own files come first, as on a shared disk.
+/// An absolute path means the host's file if the host has one, unless it leads into a folder that was sent.
 void workspace::place_named_files(program_store& store, const bundle_manifest& manifest) {
     namespace images = covey::detail::images;
+    const std::string apart = ".covey-files";
     std::map<std::string, bundle_manifest::file> copies;
-    bool lacks_one = false;
     for (bundle_manifest::file each : manifest.named) {
-        named_file file{each.path, {}};
-        const std::string inside = path_in_working_directory(file.word);
-        if ((!inside.empty() && !manifest.files.empty()) || (m_is_confined && file.word.starts_with('/'))) continue;
-        each.path =
-            !inside.empty() ? "work/" + inside : "named/" + std::to_string(m_named.size()) + "/" + fs::path(file.word).filename().string();
+        const std::string word = each.path, inside = path_in_working_directory(word);
+        if (each.blob.empty()) {
+            m_named[word] = each.link;
+            continue;
+        }
+        if (word.starts_with('/') &&
+            (m_is_confined ||
+             (has_base() ? images::type_of(m_image->root + images::resolve_in(m_image->root, word)) : images::type_of_target(word)) != 0))
+            continue;
+        // No link of the job's files may be in the way.
+        if (inside.empty() ? images::type_of(path() + "/work/" + apart) != 0 : !manifest.files.empty()) continue;
+        const std::string folder = covey::util::to_hex(std::hash<std::string>()(fs::path(word).parent_path()), 8);
+        each.path = m_named[word] = !inside.empty() ? inside : (fs::path(apart) / folder / fs::path(word).filename()).string();
         each.link.clear();
-        file.copy = folder_as_seen() + "/" + each.path;
-        if (has_base()) {
-            file.is_on_host = images::type_of(m_image->root + images::resolve_in(m_image->root, fs::path(m_directory) / file.word)) != 0;
-        } else if (!m_is_confined) {
-            file.is_on_host = images::type_of_target(file.word) != 0;
-        }
-        lacks_one = lacks_one || (!inside.empty() && !file.is_on_host);
         copies.emplace(each.path, each);
-        m_named.push_back(std::move(file));
     }
-    // One list for each folder, so that no link of the job's files is in the way.
-    for (const std::string top : {"work", "named"}) {
-        std::vector<bundle_manifest::file> files;
-        for (const auto& [path, each] : copies) {
-            if (path.starts_with(top + "/")) files.emplace_back(each).path = path.substr(top.size() + 1);
-        }
-        if (files.empty()) continue;
-        for (const std::size_t stamp : write_files(store, files, m_folder->path() + "/" + top)) m_shipped.push_back(stamp);
-    }
-    for (named_file& each : m_named) {
-        std::error_code unreadable;
-        const std::string own =
-            has_base() ? m_image->root + images::resolve_in(m_image->root, fs::path(m_directory) / each.word) : each.word;
-        const std::string copy = m_folder->path() + each.copy.substr(folder_as_seen().size());
-        if (!each.is_on_host || !fs::is_regular_file(own, unreadable) || access(own.c_str(), R_OK) != 0) continue;
-        each.differs = fs::file_size(own, unreadable) != fs::file_size(copy) || hash_of_file(own) != hash_of_file(copy);
-    }
-    if (lacks_one && m_directory.empty()) m_directory = folder_as_seen() + "/work";
+    std::vector<bundle_manifest::file> files;
+    files.reserve(copies.size());
+    for (const auto& each : copies) files.push_back(each.second);
+    if (!files.empty()) std::ranges::copy(write_files(store, files, path() + "/work"), std::back_inserter(m_shipped));
 }
 
 bool workspace::starts_in_own_folder() const { return m_folder && m_directory == folder_as_seen() + "/work"; }
 
 /// Replaces the arguments that would not lead to their files.
 void workspace::use_named_files(program& what) const {
-    for (const named_file& file : m_named) {
-        const bool is_in_own_folder = starts_in_own_folder() && !file.word.starts_with('/');
-        const auto holds_it = [&file](const auto& mount) { return file.word.starts_with(mount.first + "/"); };
-        if (is_in_own_folder ? !path_in_working_directory(file.word).empty() : file.is_on_host || std::ranges::any_of(m_mounts, holds_it))
-            continue;
-        for (std::size_t i = 1; i < what.argv.size(); ++i) {
-            std::string& word = what.argv[i];
-            const std::size_t at = word == file.word ? 0 : word.find('=') + 1;
-            if (word.substr(at) == file.word) word.replace(at, std::string::npos, file.copy);
-        }
+    for (std::size_t i = 1; i < what.argv.size(); ++i) {
+        std::string& word = what.argv[i];
+        const std::size_t at = m_named.contains(word) ? 0 : word.find('=') + 1;
+        const auto found = m_named.find(word.substr(at));
+        if (found == m_named.end() || (starts_in_own_folder() && !path_in_working_directory(found->first).empty())) continue;
+        word.replace(at, std::string::npos, path_as_seen() + "/work/" + found->second);
     }
 }
 
 std::vector<std::string> workspace::warnings() const {
     std::vector<std::string> all = m_warnings;
-    const auto is_stale = [this](const named_file& each) {
-        return each.differs && (each.word.starts_with('/') || !starts_in_own_folder());
-    };
-    if (const auto found = std::ranges::find_if(m_named, is_stale); found != m_named.end())
-        all.push_back((has_base() ? "the image's " : "this host's ") + found->word +
-                      " is used, which differs from yours; send yours with --files or --working-dir");
     for (std::string& each : all) each = "warning: " + covey::util::printable(each);
     // These are no warnings, because a program that minds them fails.
     if (has_base() && !m_image->is_writable) {
@@ -332,14 +264,13 @@ std::string workspace::search_path_for(const std::string& program, const std::st
 
 std::string workspace::folder_as_seen() const { return has_fixed_path() ? workspace_in_image : m_folder->path(); }
 
-std::string workspace::add_folder(program_store& store, const std::string& path) {
-    if (!m_folder) m_folder.emplace(store.workspaces());
+std::string workspace::add_folder(const std::string& path) {
     const bool is_absolute = path.starts_with('/');
     std::string folder = m_folder->path() + (is_absolute ? "/mounts/" + std::to_string(m_mounts.size()) : "/work/" + path);
     if (is_absolute) fs::create_directories(folder);
     if (!is_absolute) {
         make_mount_point(m_folder->path() + "/work", path);
-        keep(store, path);
+        m_directory = folder_as_seen() + "/work";
         return folder;
     }
     const bool has_parent = (has_base() || !m_is_confined) && check_mount_point(has_base() ? m_image->root : "", path);
@@ -369,57 +300,35 @@ std::string workspace::home(const std::vector<std::string>& environment) const {
     return stays ? own : workspace_in_image + "/home";
 }
 
-void workspace::keep(program_store& store, const std::string& path) {
-    if (!m_folder) m_folder.emplace(store.workspaces());
-    fs::create_directories(m_folder->path() + "/work");
-    m_directory = folder_as_seen() + "/work";
-    m_kept.insert(path);
+bool workspace::is_as_sent(const std::string& name) const {
+    return std::ranges::binary_search(m_shipped, stamp_of_file(path() + "/work", name));
 }
 
-std::string workspace::name_discarded_files(bool includes_new) const {
-    constexpr std::size_t max_named = 5, max_examined = 250'000;  // more than can be sent
-    if (!m_folder || (m_shipped.empty() && !includes_new)) return {};
-    const auto is_shipped = [this](std::size_t stamp) { return std::binary_search(m_shipped.begin(), m_shipped.end(), stamp); };
-    std::set<std::string> changed, added;
-    const std::string copies = folder_as_seen() + "/named/", root = m_folder->path() + "/work/";
-    for (const named_file& each : m_named) {
-        if (each.copy.starts_with(copies) && !is_shipped(stamp_of_file(m_folder->path() + "/named", each.copy.substr(copies.size()))))
-            changed.insert("the changed copy of " + each.word);
+std::vector<std::string> workspace::result_folders() const {
+    std::vector<std::string> all{"work"};
+    if (!has_base() || starts_in_own_folder()) return all;
+    for (const std::string& each : covey::detail::images::names_in(path())) {
+        if (each.starts_with(".layer-")) all.push_back(each + "/upper" + covey::detail::images::resolve_in(m_image->root, m_directory));
     }
-    std::size_t examined = 0;
-    std::error_code failure, unknown;
-    for (fs::recursive_directory_iterator at(root, fs::directory_options::skip_permission_denied, failure), end;
-         !m_kept.contains(".") && at != end && ++examined < max_examined; at.increment(failure)) {
-        const std::string name = at->path().string().substr(root.size());
-        if (m_kept.contains(name) || at->path().filename() == "__pycache__") {
-            at.disable_recursion_pending();
-        } else if (!at->is_symlink(unknown) && at->is_regular_file(unknown)) {
-            const bool was_sent = is_shipped(stamp_of_name(name));
-            if (was_sent && !is_shipped(stamp_of_file(root, name))) changed.insert(name);
-            if (!was_sent && includes_new) added.insert(name);
-        }
+    return all;
+}
+
+std::string workspace::set_aside_results() const {
+    const std::string root = path() + "/work";
+    bool has_results = false;
+    covey::detail::images::walk(root, [&](const std::string& each, const struct stat& info) {
+        has_results = has_results || (S_ISREG(info.st_mode) && !is_as_sent(each.substr(root.size() + 1)));
+        return !has_results && !each.ends_with("/__pycache__");
+    });
+    if (!has_results) return "";
+    const fs::path all = fs::path(path()).parent_path().replace_filename("results"), own = all / fs::path(path()).filename();
+    fs::create_directory(all);
+    for (const fs::directory_entry& each : fs::directory_iterator(all)) {
+        if (fs::file_time_type::clock::now() - each.last_write_time() > lifetime_of_results) remove_tree(each.path());
     }
-    // A program may write beside a file that it was given, as a database does with its log.
-    for (const named_file& each : m_named) {
-        if (!each.copy.starts_with(copies)) continue;
-        const fs::path copy = m_folder->path() + "/named/" + each.copy.substr(copies.size());
-        if (fs::is_symlink(copy.parent_path(), unknown)) continue;
-        for (fs::directory_iterator at(copy.parent_path(), failure), end; at != end && ++examined < max_examined; at.increment(failure)) {
-            const fs::path name = at->path().filename();
-            if (name != copy.filename() && name != "__pycache__") added.insert(fs::path(each.word).replace_filename(name).string());
-        }
-    }
-    for (const std::string& each : files_beside_program(m_folder->path())) {
-        if (includes_new && !is_shipped(stamp_of_name(each)))
-            added.insert(each.substr(each.find('/', 1) + 1) + " (beside the program; add --working-dir)");
-    }
-    if (includes_new && has_fixed_path()) add_visible_files(m_folder->path(), "/home", "~", added);
-    if (includes_new && has_base() && !starts_in_own_folder())
-        add_files_of_layers(m_folder->path(), covey::detail::images::resolve_in(m_image->root, m_directory), added);
-    std::vector<std::string> found(changed.begin(), changed.end());
-    found.insert(found.end(), added.begin(), added.end());
-    if (found.empty() && examined >= max_examined) return "too many files to examine";
-    return list_of_names(found, max_named) + (found.size() > max_named ? " files" : "");
+    fs::rename(root, own);
+    fs::last_write_time(own, fs::file_time_type::clock::now());
+    return own;
 }
 
 /// Mounts in an image the host's files that the launcher names in variables.
@@ -469,7 +378,7 @@ void workspace::apply(program& what) const {
     }
     if (!has_fixed_path()) return;
     what.folder = m_folder->path();
-    // For name_discarded_files. In a folder that is reused, the layers would pile up.
+    // For result_folders. In a folder that is reused, the layers would pile up.
     if (has_base() && !starts_in_own_folder() && !m_is_reused && !m_is_local) mkdir((what.folder + "/.disk-layers").c_str(), 0700);
     if (m_is_local) what.temporary = what.folder + "/tmp";
     share_launcher_files(what);

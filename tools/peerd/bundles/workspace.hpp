@@ -4,10 +4,11 @@
 #include <peerd/bundles/bundle.hpp>
 #include <peerd/launch/process.hpp>
 
+#include <chrono>
 #include <filesystem>
+#include <map>
 #include <memory>
 #include <optional>
-#include <set>
 #include <string>
 #include <vector>
 
@@ -20,10 +21,14 @@ namespace peerd {
 /// The daemon's COVEY_APPS_FILE, below its state directory. It has its own folder, so that a mount of that shows each replacement.
 inline constexpr const char* app_addresses_file = "/app-addresses/list";
 
+/// Of the files that a job has written without asking for them to be kept.
+inline constexpr std::chrono::hours lifetime_of_results{7 * 24};
+
 struct workspace_layout {
-    bool is_confined = false;    ///< the processes see the folder where those of an image do, and start in it
-    std::string program_name{};  ///< not empty: a plain program gets this name, because something else will start it
-    bool is_reused = false;      ///< for several starts, between which the host's program may change
+    bool is_confined = false;           ///< the processes see the folder where those of an image do
+    std::string program_name{};         ///< not empty: a plain program gets this name, because something else will start it
+    bool is_reused = false;             ///< for several starts, between which the host's program may change
+    bool starts_in_own_folder = false;  ///< even if its image has a working directory
 };
 
 /// The folder is removed with the object. Thread-safe.
@@ -40,21 +45,26 @@ public:
 
     /// Returns a new folder that the processes see at `path`, which is absolute or below their working directory. Call it before `apply`,
     /// on one thread. Blocks. Throws std::runtime_error.
-    std::string add_folder(program_store& store, const std::string& path);
+    std::string add_folder(const std::string& path);
     /// Returns the HOME of processes with these variables, if a folder is added in it. It may be empty. Blocks.
     std::string home(const std::vector<std::string>& environment) const;
 
-    /// Makes the processes start in the private working directory, where somebody takes care of `path`. Call it as `add_folder`.
-    void keep(program_store& store, const std::string& path);
     /// The processes will find the folder at this path too, and start there. Call it as `add_folder`.
     void show_at(std::string path) { m_shown_path = std::move(path); }
-    /// Returns the folder, once `add_folder` or `keep` has been called.
+    /// Returns the folder. Only that of `peerd run` on its own machine may have none.
     const std::string& path() const { return m_folder.value().path(); }
     /// Returns the path of `show_at`, or else `path`, or an empty text if there is no folder.
     std::string shown_path() const { return m_shown_path.empty() && m_folder ? path() : m_shown_path; }
-    /// Returns a short list of the other files that were sent and have changed, and then of the new ones, or an empty text. Blocks.
-    std::string name_discarded_files(bool includes_new) const;
-    /// Returns the warnings for the job's log. Call it after `add_folder` and `keep`.
+    /// Returns the folder as the processes see it.
+    std::string path_as_seen() const { return m_shown_path.empty() ? folder_as_seen() : m_shown_path; }
+    /// Returns true if that file or link of the working directory was sent, and has not changed. Blocks.
+    bool is_as_sent(const std::string& name) const;
+    /// Returns the folders below `path` with what the processes have written in their working directory. The first is "work". Blocks.
+    std::vector<std::string> result_folders() const;
+    /// If the processes have written files, moves their working directory to a place where it stays for `lifetime_of_results`, and
+    /// returns that. Blocks. Throws std::runtime_error.
+    std::string set_aside_results() const;
+    /// Returns the warnings for the job's log. Call it after `add_folder`.
     std::vector<std::string> warnings() const;
 
     /// Adds the program, its libraries, its image and its mounts. Call it once `environment` names the launcher's files. May block.
@@ -65,14 +75,6 @@ public:
     bool has_fixed_path() const noexcept { return has_base() || m_is_confined; }
 
 private:
-    /// A file that an argument names.
-    struct named_file {
-        std::string word;
-        std::string copy;  ///< as the processes see it
-        bool is_on_host = false;
-        bool differs = false;
-    };
-
     void fill(program_store& store, const bundle_manifest& manifest);
     void place_program(program_store& store, const bundle_manifest& manifest);
     void place_named_files(program_store& store, const bundle_manifest& manifest);
@@ -85,8 +87,8 @@ private:
     std::string folder_as_seen() const;
     void share_launcher_files(program& what) const;
 
-    std::optional<scratch_directory> m_folder;  // empty for a plain program without added folders
-    std::string m_file;                         // as the processes see it, as are the next three
+    std::optional<scratch_directory> m_folder;
+    std::string m_file;  // as the processes see it, as are the next three
     std::string m_libraries, m_spare_libraries;
     std::string m_directory;
     std::string m_shown_path;  // may be empty
@@ -96,11 +98,10 @@ private:
     bool m_is_local = false;
     bool m_is_confined = false;
     bool m_is_reused = false;
-    std::set<std::string> m_kept;
-    std::vector<std::size_t> m_shipped;  // the sorted hashes of their paths and times
-    std::vector<named_file> m_named;
-    std::string m_script_place;   // of the file that the starter is to run in place of its copy
-    std::string m_first_folders;  // for PATH, each with a colon
+    std::vector<std::size_t> m_shipped;          // the sorted hashes of their paths and times
+    std::map<std::string, std::string> m_named;  // the files of the working directory that arguments stand for
+    std::string m_script_place;                  // of the file that the starter is to run in place of its copy
+    std::string m_first_folders;                 // for PATH, each with a colon
     // For a reused workspace in which the host's file stands for the program: what it must stay identical to, and the copy.
     std::optional<bundle_manifest> m_sent_program;
     std::string m_sent_file;

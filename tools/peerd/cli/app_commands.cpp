@@ -56,9 +56,9 @@ struct deploy_command : app_options {
 int run_deploy(const deploy_command& given, const CLI::App& command) {
     app_options options = with_given_options(static_cast<const app_options&>(given), command);
     options.argv = program_arguments(command);
-    const client::deploy_hooks hooks{[&options](const std::string&) { warn_of_unread_input(options.argv); }};
     observer looking(options.job.mesh, "peerd-app");
-    if (!given.is_dry_run) return report_deployment(options, client::deploy(looking, options, hooks));
+    refuse_unread_input(options.job);
+    if (!given.is_dry_run) return report_deployment(options, client::deploy(looking, options, {}));
     return report_dry_run(client::check(looking, options), options.job.mesh.json);
 }
 

@@ -9,12 +9,12 @@ void add_bundle_options(CLI::App& command, bundle_options& options) {
         ->allow_extra_args(false);
     command
         .add_option("--working-dir", options.working_directory,
-                    "Directory whose copy, without virtual environments and what .gitignore names, is the job's working directory")
+                    "Directory whose copy, without virtual environments and what git ignores, is the job's working directory")
         ->type_name("DIRECTORY")
         ->check(CLI::ExistingDirectory);
     command
         .add_option("--exclude", options.excluded,
-                    "What to leave out of --working-dir and the files that arguments name, as a line of .gitignore; may be repeated")
+                    "What to leave out of folders and the files that arguments name, as a line of .gitignore; may be repeated")
         ->type_name("PATTERN")
         ->allow_extra_args(false);
     CLI::Option* const library =
@@ -26,6 +26,12 @@ void add_bundle_options(CLI::App& command, bundle_options& options) {
         .add_option("--image", options.image, "Image to run in: a registry reference, Containerfile, saved archive, layout or root folder")
         ->type_name("IMAGE")
         ->check([](const std::string& text) { return std::string(text.empty() ? "is empty; leave it out to run without an image" : ""); });
+    command
+        .add_option("--host-dir", options.host_directory,
+                    "Start in this folder of the hosts, as on a shared disk, and send no files or script")
+        ->type_name("DIRECTORY")
+        ->check([](const std::string& text) { return std::string(text.starts_with('/') ? "" : "is not an absolute path"); })
+        ->excludes("--files", "--working-dir", "--image");
     command.add_flag("--use-entrypoint")
         ->description("Give the words after the options to the image's entry point, which also runs if there are none")
         ->disable_flag_override()

@@ -92,6 +92,8 @@ Request read_request(const json& given) {
     for (const json& each : given.at("command")) request.argv.push_back(text_in(each));
     if (request.argv.empty() || request.argv[0].empty()) throw_misuse("no program to run");
     if constexpr (std::is_same_v<Request, app_options>) request = with_given_options(request, syntax);
+    request.job.given = given_options(syntax);
+    if constexpr (std::is_same_v<Request, client::schedule_request>) request.job.replaces = true;  // a script states all options
     return request;
 }
 

@@ -7,10 +7,13 @@
 #include <peerd/common/text.hpp>
 #include <peerd/hosting/deploy.hpp>
 #include <peerd/hosting/drain.hpp>
+#include <peerd/jobs/job_client.hpp>
 
 #include <covey/call/remote.hpp>
 
+#include <algorithm>
 #include <cstdio>
+#include <set>
 #include <stdexcept>
 #include <thread>
 
@@ -22,6 +25,7 @@ struct drain_options {
     mesh_options mesh;
     std::string node;
     unsigned timeout_s = 0;
+    bool is_forced = false;
 };
 
 covey::member find_daemon_to_drain(const covey::mesh::view& view, const std::string& node) {
@@ -38,6 +42,29 @@ covey::member find_daemon_to_drain(const covey::mesh::view& view, const std::str
     return found.front();
 }
 
+/// The last daemon of a cluster may go, because it leaves none behind.
+void require_majority_without(observer& looking, const covey::member& leaving) {
+    if (daemon_id_of(leaving) == 0) return;
+    const std::vector<daemon_id> voters = ask_daemon(looking, leaving.id(), records_deadline, tell_store).voters;
+    if (std::ranges::count(voters, daemon_id_of(leaving)) == 0) return;
+    std::set<daemon_id> others, staying;
+    for (const covey::member& each : state_daemons(looking)) {
+        if (daemon_id_of(each) == daemon_id_of(leaving)) continue;
+        others.insert(daemon_id_of(each));
+        try {
+            if (std::ranges::count(voters, daemon_id_of(each)) != 0 && ask_daemon(looking, each.id(), records_deadline, takes_jobs))
+                staying.insert(daemon_id_of(each));
+        } catch (const std::exception&) {
+            // It does not count.
+        }
+    }
+    if (!others.empty() && 2 * staying.size() <= voters.size())
+        throw_failure(
+            failure_code::conflict,
+            "without " + printable(leaving.name()) + ", no majority of the voters would be left, and the others would end their jobs",
+            "add a machine first, or use --force to take the whole cluster down");
+}
+
 covey::task<std::uint64_t> await_drain(covey::peer_id daemon, std::uint32_t timeout_s) {
     covey::stream<std::uint64_t> answer = covey::remote_stream(covey::on(daemon), drain_daemon, timeout_s);
     const std::optional<std::uint64_t> killed = co_await answer.next();
@@ -48,6 +75,7 @@ int run_drain(const drain_options& options) {
     observer looking(options.mesh, "peerd-drain");
     const covey::member daemon = find_daemon_to_drain(looking.view(), options.node);
     looking.wait_for(daemon.id());
+    if (!options.is_forced) require_majority_without(looking, daemon);
     client::warn_of_only_copies(looking, daemon);
     const std::uint64_t killed = looking.self().run(await_drain(daemon.id(), options.timeout_s));
     // The next daemon needs its port. A proxy, or a daemon that was started again at once, keeps that open.
@@ -70,9 +98,10 @@ void add_drain(command_line& line) {
     auto [command, drain] = line.add<drain_options>("drain", "Move work, objects and named actors off a daemon, and stop it", run_drain);
     command.add_option("node", drain.node, "Name, id or address of the daemon")->required();
     add_value(command, "--timeout", "DURATION", drain.timeout_s,
-              "Time for its workers to leave and its jobs to finish (default: its --drain-timeout)")
+              "Time for its jobs to finish and its workers to leave (default: no limit for jobs, and its --drain-timeout for workers)")
         ->transform(as_seconds())
         ->check(CLI::Range(1U, max_drain_timeout_s));
+    command.add_flag("--force", drain.is_forced, "Drain it even if no majority of the voters is left");
     add_mesh_options(command, drain.mesh);
 }
 

@@ -1,7 +1,8 @@
-// `peerd stop` and `logs`.
+// `peerd stop`, `forget` and `logs`.
 #include <peerd/cli/command_line.hpp>
 #include <peerd/cli/job_filter.hpp>
 #include <peerd/cli/json_results.hpp>
+#include <peerd/cli/submit.hpp>
 #include <peerd/common/log_printer.hpp>
 #include <peerd/common/text.hpp>
 #include <peerd/jobs/job_client.hpp>
@@ -73,6 +74,7 @@ std::optional<int> print_submitted_log(observer& looking, const jobs_options& op
         wait_for_job(looking, options.mesh, options.job, options.log);
     } else {
         print_job_log(looking, *job, options.mesh.json, options.log);
+        if (!options.mesh.json) print_sent_files(*job);
     }
     return worked;
 }
@@ -96,16 +98,19 @@ void stop_one(observer& looking, const std::string& id, bool json) {
 }
 
 /// Patterns and filters choose among the submitted jobs. Those that wait come first, so that none takes the place of a stopped one.
-std::vector<std::string> jobs_to_stop(observer& looking, const job_filter& chosen) {
+std::vector<std::string> choose_jobs(observer& looking, const job_filter& chosen, bool have_ended) {
     if (chosen.states.empty() && chosen.owners.empty() && std::ranges::none_of(chosen.ids, is_job_pattern)) return chosen.ids;
-    std::vector<job_record> jobs = list_submitted(looking, false);
+    std::vector<job_record> jobs = list_submitted(looking, have_ended);
+    std::erase_if(jobs, [have_ended](const job_record& each) { return each.has_ended() != have_ended; });
     std::ranges::sort(jobs, {}, [](const job_record& each) { return std::tie(each.phase, each.spec.id); });
     std::vector<std::string> ids;
     for (const job_record& each : jobs) {
         const std::string& id = each.spec.id;
         if (!is_replica_id(id) && !is_batch_id(id) && chosen.matches(id, phase_name(each.phase), owner_of(each.spec))) ids.push_back(id);
     }
-    if (ids.empty()) throw_failure(failure_code::not_found, "no queued or running job matches", "`peerd ps` lists them");
+    if (ids.empty())
+        throw_failure(failure_code::not_found, have_ended ? "no ended job matches" : "no queued or running job matches",
+                      "`peerd ps --all` lists them");
     return ids;
 }
 
@@ -114,7 +119,7 @@ int run_stop(const jobs_options& options) {
     for (const std::string& each : options.chosen.ids) refuse_app_as_job(each, "remove");
     observer looking(options.mesh, "peerd-stop");
     int code = worked;
-    for (const std::string& each : jobs_to_stop(looking, options.chosen)) {
+    for (const std::string& each : choose_jobs(looking, options.chosen, false)) {
         try {
             stop_one(looking, each, options.mesh.json);
         } catch (const std::runtime_error& e) {
@@ -127,6 +132,13 @@ int run_stop(const jobs_options& options) {
         }
     }
     return code;
+}
+
+int run_forget(const jobs_options& options) {
+    if (options.chosen.is_empty()) throw start_failure{"JOB is required, or --state or --owner; see peerd forget --help", misused};
+    observer looking(options.mesh, "peerd-forget");
+    for (const std::string& each : choose_jobs(looking, options.chosen, true)) client::forget(looking, each);
+    return worked;
 }
 
 int run_logs(const jobs_options& options) {
@@ -152,6 +164,11 @@ void add_jobs(command_line& line) {
     add_job_filter(ends, ended.chosen, {"queued", "running"});
     add_mesh_options(ends, ended.mesh, "an object for each job");
 
+    auto [forgets, forgotten] =
+        line.add<jobs_options>("forget", "Delete the records and logs of ended jobs; their volumes stay", run_forget);
+    add_job_filter(forgets, forgotten.chosen, {"succeeded", "failed", "stopped", "suspended"});
+    add_mesh_options(forgets, forgotten.mesh);
+
     auto [logs, shown] = line.add<jobs_options>("logs", "Print or follow a job's output", run_logs);
     logs.footer(
         "Each machine keeps up to 8 MiB of a submitted job on disk, and the last 256 KiB of any other job.\n"
@@ -163,6 +180,7 @@ void add_jobs(command_line& line) {
     const auto set_task = [&log = shown.log](unsigned number) { log.task = number; };
     logs.add_option_function<unsigned>("--task", set_task, "Print only the output of this task of an array")->type_name("N");
     logs.add_flag("--timestamps", shown.log.has_timestamps, "Show when each line was written, in UTC");
+    add_all_starts_option(logs, shown.log.accepts_all_starts);
     add_mesh_options(logs, shown.mesh, "one object per line");
 }
 

@@ -65,7 +65,6 @@ nlohmann::json result_json(const job_record& job) {
     nlohmann::json state{{"job", job.spec.id}, {"state", phase_name(job.phase)}, {"exit_code", exit_code}, {"reason", job.reason}};
     if (is_array(job.spec)) state["tasks"] = tasks_json(job.spec);
     if (is_array(job.spec)) state["failed_tasks"] = job.spec.settings.array.failed_tasks.value_or("");
-    if (const data_losses losses = client::losses_of(job); !losses.empty()) state["losses"] = result_json(losses);
     return state;
 }
 

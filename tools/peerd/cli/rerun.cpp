@@ -22,6 +22,7 @@ struct rerun_command {
     std::string id;
     bool detaches = false;
     bool has_dependents = false;
+    bool accepts_all_starts = false;
 };
 
 /// Takes a listed job, which does not say whom it awaits.
@@ -113,7 +114,7 @@ int run_rerun(const rerun_command& options) {
     std::map<std::string, log_follower> logs;  // each has passed over the earlier output
     for (const job_record& each : jobs) {
         if (hold) {
-            const log_options only_new{.tail = 0, .hold = hold->number()};
+            const log_options only_new{.tail = 0, .hold = hold->number(), .accepts_all_starts = options.accepts_all_starts};
             logs.try_emplace(each.spec.id, options.mesh.json, only_new).first->second.poll(looking, each, state_daemons(looking), true);
         }
         submit_again(looking, each.spec);
@@ -136,6 +137,7 @@ void add_rerun(command_line& line) {
     rerun.add_option("JOB", again.id, "The job's id")->required()->check(check_by(check_job_id));
     rerun.add_flag("-d,--detach", again.detaches, "Print the id and return once the job is recorded");
     rerun.add_flag("--dependents", again.has_dependents, "Also run the jobs that have not started because they were --after it");
+    add_all_starts_option(rerun, again.accepts_all_starts);
     add_mesh_options(rerun, again.mesh, "one object per line");
 }
 

@@ -100,7 +100,7 @@ int run_in_queue(run_command chosen, bool is_count_given) {
         spec.settings.attachment = "connection";
         spec.peers = spec.settings.ranks.emplace(parse_rank_range(job.ranks)).min;
         if (chosen.across.ranks_per_host != 0) spec.settings.ranks_per_host = chosen.across.ranks_per_host;
-        spec.max_restarts = job.max_restarts;
+        spec.max_restarts = job.restarts_only_losses ? 0 : job.max_restarts;
         return hold_ranks(looking, submit_held_job(looking, queued, argv));
     }
     spec.settings.attachment = "main";
@@ -169,12 +169,12 @@ void add_run(command_line& line) {
     add_env_file_option(command, across.environment);
     add_ranks_per_host_option(command, [&across](unsigned count) { across.ranks_per_host = count; })->needs("--address");
     add_bundle_options(command, across.bundle);
-    for (const char* const name : {"--files", "--working-dir", "--exclude"}) command.get_option(name)->needs("--address");
+    for (const char* const name : {"--files", "--working-dir", "--exclude", "--host-dir"}) command.get_option(name)->needs("--address");
     add_certificate_options(command, across.mesh);
     const std::size_t own_options = command.get_options().size();
     add_value(command, "--id", "ID", options.queued.spec.id, "The job's id (default: a random one)")->check(check_by(check_job_id));
     add_queue_options(command, options.queued);
-    add_output_option(command, options.queued.spec.settings);
+    add_result_options(command, options.queued.spec.settings);
     const std::vector<CLI::Option*> all = command.get_options();
     for (std::size_t i = own_options; i < all.size(); ++i) all[i]->group(queue_group);
 }

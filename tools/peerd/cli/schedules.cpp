@@ -23,6 +23,7 @@ struct schedule_options : client::schedule_request {
     bool is_dry_run = false;
     bool is_forced = false;
     bool detaches = false;
+    bool accepts_all_starts = false;
 };
 
 std::string firing_text(std::time_t firing) {
@@ -43,23 +44,27 @@ void add_policy_option(CLI::App& command, const char* name, Policy& policy, cons
 
 int run_schedule_add(schedule_options options, const CLI::App& command) {
     options.argv = program_arguments(command);
+    options.job.given = given_options(command);
     observer looking(options.job.mesh, "peerd-schedule");
     if (options.is_dry_run) return report_dry_run(client::check(looking, options), false);
+    refuse_unread_input(options.job);
     const client::stored_schedule stored = client::store_schedule(looking, options);
-    warn_of_unread_input(options.argv);
-    if (stored.has_replaced) std::fprintf(stderr, "peerd: the schedule %s existed, and is replaced\n", options.name.c_str());
+    if (stored.has_replaced)
+        std::fprintf(stderr, "peerd: the schedule %s existed, and %s\n", options.name.c_str(),
+                     options.job.replaces ? "is replaced" : "keeps the options that you have not named");
     std::printf("schedule %s fires next at %s\n", options.name.c_str(), firing_text(stored.next).c_str());
     return worked;
 }
 
 int run_schedule_list(const mesh_options& options) {
     observer looking(options, "peerd-schedule");
-    result_table all({"SCHEDULE", "CRON", "ZONE", "PROGRAM", "NEXT", "LAST JOB", "LAST SKIPPED"});
+    result_table all({"SCHEDULE", "CRON", "ZONE", "PROGRAM", "NEXT", "LAST JOB", "RESULT", "LAST SKIPPED"});
     all.objects = result_json(client::all_schedules(looking));
     for (const nlohmann::json& each : all.objects) {
         all.rows.emplace_back();
-        for (const char* const key : {"name", "cron", "zone", "program", "next", "last_job", "last_skipped"})
+        for (const char* const key : {"name", "cron", "zone", "program", "next", "last_job", "last_result", "last_skipped"})
             all.rows.back().push_back(each.at(key).is_null() ? "-" : printable(each.at(key).get<std::string>()));
+        if (each.at("paused")) all.rows.back().at(4) = "paused";
     }
     all.print(options.json);
     for (const nlohmann::json& each : all.objects) {
@@ -80,7 +85,9 @@ int run_schedule_now(const schedule_options& options) {
     }
     std::fprintf(stderr, "peerd: submitted job %s; it outlives this command\n", id.c_str());
     const log_hold hold(looking, id);
-    return report_job_end(wait_for_job(looking, mesh, id, log_options{.tail = {}, .hold = hold.number(), .must_be_whole = true}), false);
+    return report_job_end(
+        wait_for_job(looking, mesh, id, log_options{.tail = {}, .hold = hold.number(), .accepts_all_starts = options.accepts_all_starts}),
+        false);
 }
 
 int run_schedule_remove(const schedule_options& options) {
@@ -102,6 +109,11 @@ nlohmann::json result_json(const schedule_summary& schedule) {
             {"program", schedule.program},
             {"next", unless_zero(schedule.next, firing_text(progress.pending != 0 ? progress.pending : schedule.next))},
             {"last_job", unless_zero(progress.started, scheduled_job_id(schedule.name, progress.started))},
+            {"last_result", schedule.last_result.empty() ? nlohmann::json() : nlohmann::json(schedule.last_result)},
+            {"paused", schedule.job.settings.is_paused},
+            {"variables", schedule.job.environment},
+            {"secrets", schedule.job.settings.secrets},
+            {"volumes", schedule.job.settings.volumes},
             {"last_skipped", unless_zero(progress.skipped, firing_text(progress.skipped))}};
 }
 
@@ -119,15 +131,16 @@ void add_request_options(CLI::App& command, client::schedule_request& request) {
                       "After downtime, run the latest missed firing once, or none");
     add_policy_option(command, "--overlap", request.rule.overlap, overlap_policy_names,
                       "What happens to a firing while the previous job has not ended");
+    command.add_flag("--replace", request.job.replaces, "If the schedule exists, drop the options that are not given again");
     add_submit_options(command, request.job);
-    add_output_option(command, request.job.spec.settings);
+    add_result_options(command, request.job.spec.settings);
 }
 
 void add_schedules(command_line& line) {
     CLI::App& group = *line.app.add_subcommand("schedule", "Submit jobs at the times of a cron expression");
     group.require_subcommand(1);
     const auto run_add = [&group](const schedule_options& options) { return run_schedule_add(options, *group.get_subcommand("add")); };
-    auto [add, added] = line.add<schedule_options>(group, "add", "Add or replace a schedule; the program follows the options", run_add);
+    auto [add, added] = line.add<schedule_options>(group, "add", "Add or update a schedule; the program follows the options", run_add);
     add_request_options(add, added);
     add_dry_run_option(add, added.is_dry_run);
     add_mesh_options(add, added.job.mesh);
@@ -139,7 +152,21 @@ void add_schedules(command_line& line) {
     run.add_option("name", started.name, "Name of the schedule")->required()->check(check_by(check_record_name));
     run.add_flag("-d,--detach", started.detaches, "Print the job's id and return once it is recorded");
     run.add_flag("--force", started.is_forced, "Run it even if its previous job has not ended");
+    add_all_starts_option(run, started.accepts_all_starts);
     add_mesh_options(run, started.job.mesh);
+
+    for (const bool pauses : {true, false}) {
+        const auto change = [pauses](const schedule_options& options) {
+            observer looking(options.job.mesh, "peerd-schedule");
+            client::set_schedule_paused(looking, options.name, pauses);
+            return static_cast<int>(worked);
+        };
+        auto [command, chosen] = line.add<schedule_options>(
+            group, pauses ? "pause" : "resume",
+            pauses ? "Keep a schedule from firing; its running jobs go on" : "Let a paused schedule fire again, from now on", change);
+        command.add_option("name", chosen.name, "Name of the schedule")->required()->check(check_by(check_record_name));
+        add_mesh_options(command, chosen.job.mesh);
+    }
 
     auto [remove, removed] = line.add<schedule_options>(group, "remove", "Remove a schedule; its running jobs go on", run_schedule_remove);
     remove.add_option("name", removed.name, "Name of the schedule")->required()->check(check_by(check_record_name));

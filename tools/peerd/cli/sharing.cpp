@@ -1,4 +1,4 @@
-// `peerd accounts`, `remove`, `quota` and `audit`, and `share` and `unshare` of volumes and secrets.
+// `peerd accounts`, `remove`, `quota`, `confirm` and `audit`, and `share` and `unshare` of volumes and secrets.
 #include <peerd/access/accounts.hpp>
 #include <peerd/access/rights.hpp>
 #include <peerd/apps/secrets.hpp>
@@ -6,6 +6,7 @@
 #include <peerd/common/failure.hpp>
 #include <peerd/jobs/job_client.hpp>
 #include <peerd/jobs/job_service.hpp>
+#include <peerd/jobs/restored_access.hpp>
 #include <peerd/jobs/shares.hpp>
 #include <peerd/launch/process.hpp>
 #include <peerd/storage/volume_catalog.hpp>
@@ -104,37 +105,46 @@ int run_quota_list(const sharing_options& options) {
     return worked;
 }
 
+struct confirm_options {
+    mesh_options mesh;
+    std::vector<std::string> names;
+    bool takes_all = false;
+};
+
+int run_confirm(const confirm_options& options) {
+    observer looking(options.mesh, "peerd-confirm");
+    const std::vector<std::string> lines =
+        ask_daemon(looking, find_state_daemon(looking), std::chrono::minutes(5), confirm_restored, options.names, options.takes_all);
+    for (const std::string& each : lines)
+        std::printf("%s: %s\n", options.names.empty() && !options.takes_all ? "suspended" : "confirmed", printable(each).c_str());
+    return worked;
+}
+
 int run_audit(const sharing_options& options) {
     observer looking(options.mesh, "peerd-audit");
-    const std::vector<daemon_id> voters = ask_daemon(looking, find_state_daemon(looking), std::chrono::minutes(1), tell_store).voters;
-    std::set<daemon_id> absent(voters.begin(), voters.end());
-    std::multimap<std::int64_t, std::pair<std::string, audit_entry>> entries;
+    find_state_daemon(looking);
+    std::set<audit_entry> entries;
     int code = worked;
     for (const covey::member& daemon : state_daemons(looking)) {
-        absent.erase(daemon_id_of(daemon));
         try {
             for (audit_entry& each : ask_daemon(looking, daemon.id(), std::chrono::minutes(1), tell_audit_log, options.count))
-                entries.emplace(each.time_ms, std::pair(daemon.name(), each));
+                entries.insert(std::move(each));
         } catch (const std::exception& e) {
-            std::fprintf(stderr, "peerd: the entries of %s are missing: %s\n", printable(daemon.name()).c_str(), words_of(e).c_str());
+            std::fprintf(stderr, "peerd: the entries of %s may be missing: %s\n", printable(daemon.name()).c_str(), words_of(e).c_str());
             code = failed;
         }
     }
-    if (!absent.empty())
-        std::fprintf(stderr, "peerd: warning: the entries of %zu of %zu voters are missing, which are down or removed\n", absent.size(),
-                     voters.size());
     while (entries.size() > options.count) entries.erase(entries.begin());
     result_table all({"TIME", "WHO", "ACTION", "OBJECT", "DETAIL", "DAEMON"});
-    for (const auto& [time_ms, found] : entries) {
-        const auto& [daemon, each] = found;
-        all.rows.push_back({timestamp_text(time_ms), each.who, each.action, each.object, each.detail, daemon});
+    for (const audit_entry& each : entries) {
+        all.rows.push_back({timestamp_text(each.time_ms), each.who, each.action, each.object, each.detail, each.daemon});
         for (std::string& cell : all.rows.back()) cell = cell.empty() ? "-" : printable(cell);
-        all.objects.push_back({{"time", timestamp_text(time_ms)},
+        all.objects.push_back({{"time", timestamp_text(each.time_ms)},
                                {"who", each.who},
                                {"action", each.action},
                                {"object", each.object},
                                {"detail", each.detail},
-                               {"daemon", daemon}});
+                               {"daemon", each.daemon}});
     }
     all.print(options.mesh.json);
     return code;
@@ -215,6 +225,12 @@ void add_quotas(command_line& line) {
 }
 
 void add_audit(command_line& line) {
+    auto [confirm, chosen] =
+        line.add<confirm_options>("confirm", "List or confirm the secrets and shares that a restore has suspended", run_confirm);
+    CLI::Option* const names = confirm.add_option("NAME", chosen.names, "A secret or a volume");
+    confirm.add_flag("--all", chosen.takes_all, "Confirm all")->excludes(names);
+    add_mesh_options(confirm, chosen.mesh);
+
     auto [command, options] = line.add<sharing_options>("audit", "List who has changed what, the latest last", run_audit);
     add_value(command, "--tail", "N", options.count, "Number of entries")->check(CLI::Range(1, 100'000))->capture_default_str();
     add_mesh_options(command, options.mesh, "an array");

@@ -13,6 +13,7 @@
 #include <peerd/jobs/job_client.hpp>
 #include <peerd/jobs/job_ranks.hpp>
 #include <peerd/jobs/job_service.hpp>
+#include <peerd/jobs/log_follower.hpp>
 #include <peerd/jobs/task_set.hpp>
 
 #include <covey/call/remote.hpp>
@@ -20,12 +21,9 @@
 #include <nlohmann/json.hpp>
 
 #include <algorithm>
-#include <array>
 #include <cstdio>
 
-#include <poll.h>
 #include <sys/ioctl.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
 namespace peerd {
@@ -38,6 +36,7 @@ struct submit_command : client::job_request {
     bool detaches = false;
     bool is_dry_run = false;
     bool has_input = false, has_terminal = false;
+    bool accepts_all_starts = false;
 };
 
 /// The main process gets this command's input or terminal.
@@ -68,6 +67,7 @@ int run_attached(submit_options job, bool has_terminal, const std::vector<std::s
 
 int run_submit(submit_command options, const CLI::App& command) {
     options.argv = program_arguments(command);
+    options.job.given = given_options(command);
     if (options.is_dry_run) {
         observer looking(options.job.mesh, "peerd-submit");
         return report_dry_run(client::check(looking, options), options.job.mesh.json);
@@ -78,8 +78,15 @@ int run_submit(submit_command options, const CLI::App& command) {
     if (options.job.spec.id.empty()) options.job.spec.id = client::new_job_id();
     std::optional<log_hold> hold;
     if (!options.detaches) hold.emplace(looking, options.job.spec.id);
+    refuse_unread_input(options.job);
+    // The output of a resumed job begins with this start.
+    std::optional<job_record> earlier = options.resumes && hold ? client::find_resumable(looking, options.job.spec.id) : std::nullopt;
+    if (earlier && (!earlier->has_ended() || earlier->phase == job_phase::succeeded)) earlier.reset();
+    log_follower log(mesh.json, {.tail = earlier ? std::optional<std::size_t>(0) : std::nullopt,
+                                 .hold = hold ? hold->number() : 0,
+                                 .accepts_all_starts = options.accepts_all_starts});
+    if (earlier) log.poll(looking, *earlier, state_daemons(looking), true);
     const submission made = client::submit(looking, options);
-    warn_of_unread_input(options.argv);
     const std::string& id = made.job.spec.id;
     const bool is_old = !made.is_new && made.job.has_ended();
     if (is_old) {
@@ -87,8 +94,6 @@ int run_submit(submit_command options, const CLI::App& command) {
                      options.detaches ? "" : ", and this is its old output",
                      made.job.phase == job_phase::succeeded ? "use another --id" : "add --resume");
     }
-    if (!made.is_new && !is_old && !options.resumes)
-        std::fprintf(stderr, "peerd: job %s was submitted before, and keeps the options that it had\n", id.c_str());
     if (options.detaches) {
         if (mesh.json) {
             print_json(result_json(made), -1);
@@ -99,11 +104,17 @@ int run_submit(submit_command options, const CLI::App& command) {
     }
     if (!is_old)
         std::fprintf(stderr, "peerd: %s job %s; it outlives this command\n", made.is_new ? "submitted" : "attached to", id.c_str());
-    if (made.is_new && options.resumes && made.job.token != 0) std::fputs("peerd: the output of its earlier starts comes first\n", stderr);
-    const job_record ended =
-        wait_for_job(looking, mesh, id, log_options{.tail = {}, .hold = hold->number(), .must_be_whole = made.is_new && !options.resumes});
-    warn_of_unread_input(options.argv);  // its writer may have been slow
+    const job_record ended = follow_job(looking, mesh, id, log);
+    if (ended.phase == job_phase::succeeded) refuse_unread_input(options.job);  // its writer may have been slow
     return report_job_end(ended, mesh.json);
+}
+
+void check_task_numbers(const std::string& text) {
+    task_set::parse(text);
+    for (std::size_t at = 0; at + 1 < text.size(); ++at) {
+        if (text[at] == '0' && std::isdigit(text[at + 1]) != 0 && (at == 0 || std::isdigit(text[at - 1]) == 0))
+            throw std::runtime_error("{task} has no leading zeros; leave them out, or pipe `seq -w` to --each-line -");
+    }
 }
 
 void add_array_options(CLI::App& command, submit_options& options) {
@@ -111,10 +122,11 @@ void add_array_options(CLI::App& command, submit_options& options) {
     const auto set_tasks = [&array](const std::string& text) { array.tasks = text; };
     CLI::Option* const numbers =
         command
-            .add_option_function<std::string>("--array", set_tasks,
-                                              "Run it once for each number, such as 1-100, which replaces {task} in its arguments")
+            .add_option_function<std::string>(
+                "--array", set_tasks,
+                "Run it once for each number, such as 1-100, which replaces {task} in its arguments, --env and --output")
             ->type_name("NUMBERS")
-            ->check(check_by(task_set::parse));
+            ->check(check_by(check_task_numbers));
     CLI::Option* const lines =
         command
             .add_option("--each-line", options.lines_file,
@@ -126,6 +138,10 @@ void add_array_options(CLI::App& command, submit_options& options) {
     command.add_option_function<unsigned>("--parallel", set_limit, "Most tasks of an array that run at a time")
         ->type_name("N")
         ->check(CLI::Range(1, 1000));
+    const auto set_failures = [&array](unsigned count) { array.max_failures = count; };
+    command.add_option_function<unsigned>("--max-failures", set_failures, "End an array when so many of its tasks have failed")
+        ->type_name("N")
+        ->check(CLI::Range(1, 1'000'000));
 }
 
 CLI::Option* add_job_count(CLI::App& command, const char* name, std::uint32_t& value, const char* help, unsigned min, unsigned max) {
@@ -144,12 +160,6 @@ void add_duration(CLI::App& command, const char* name, setting& value, const cha
         ->check(CLI::Range(min, 1U << 30));
 }
 
-void print_losses_of(const job_record& job) {
-    data_losses losses = client::losses_of(job);
-    std::erase_if(losses, [&job](const data_loss& each) { return each.cause == job.reason; });
-    print_losses("job " + job.spec.id, losses);
-}
-
 struct wait_command {
     mesh_options mesh;
     std::string id;
@@ -158,20 +168,18 @@ struct wait_command {
 int run_wait(const wait_command& options) {
     observer looking(options.mesh, "peerd-wait", following_members());
     const job_record job = client::await_job(looking, options.id);
-    if (!options.mesh.json && !is_array(job.spec)) print_losses_of(job);  // the commands that follow a log have them in that
     return report_job_end(job, options.mesh.json);
 }
 
 }  // namespace
 
 int report_job_end(const job_record& job, bool json) {
-    if (!json && is_array(job.spec)) print_losses_of(job);
     if (json) {
         print_json(result_json(job), -1);
     } else if (job.phase != job_phase::succeeded) {
-        print_end_of_job(job);
         if (is_array(job.spec))
             std::fprintf(stderr, "peerd: `peerd rerun %s` runs the tasks that have not succeeded\n", job.spec.id.c_str());
+        print_end_of_job(job);
     }
     return job.exit_code;
 }
@@ -213,20 +221,23 @@ std::vector<std::string> program_arguments(const CLI::App& command) {
                  "; the program and its arguments follow the options (see --help)");
 }
 
-/// Reads nothing, because the input may be meant for a loop around this command. A pipe that is still empty counts only for an
-/// interpreter without arguments.
-void warn_of_unread_input(const std::vector<std::string>& argv) {
-    constexpr std::array<std::string_view, 8> interpreters{"sh", "bash", "dash", "zsh", "python", "python3", "perl", "node"};
-    static bool has_warned = false;
-    struct stat input{};
+/// Reads nothing, because the input may be meant for a loop around this command.
+void refuse_unread_input(const submit_options& options) {
     int bytes = 0;
-    if (fstat(STDIN_FILENO, &input) != 0 || isatty(STDIN_FILENO) != 0 || ioctl(STDIN_FILENO, FIONREAD, &bytes) != 0) return;
-    const bool reads_script = argv.size() == 1 && std::ranges::count(interpreters, argv[0].substr(argv[0].rfind('/') + 1)) != 0;
-    pollfd state{STDIN_FILENO, POLLIN, 0};
-    const bool may_come = reads_script && S_ISFIFO(input.st_mode) && poll(&state, 1, 0) >= 0 && state.revents != POLLHUP;
-    if ((bytes == 0 && !may_come) || std::exchange(has_warned, true)) return;
-    std::fputs("peerd: warning: the job does not get this command's standard input; add -i, name a script, or send a file with --files\n",
-               stderr);
+    if (options.lines_file == "-" || isatty(STDIN_FILENO) != 0 || ioctl(STDIN_FILENO, FIONREAD, &bytes) != 0 || bytes <= 0) return;
+    throw_misuse("the program does not get this command's standard input; use `peerd submit -i` or --files, or else add < /dev/null");
+}
+
+void add_all_starts_option(CLI::App& command, bool& accepts_all_starts) {
+    command.add_flag("--all-starts", accepts_all_starts, "Do not fail if a restart has repeated output in a pipe or file");
+}
+
+std::set<std::string> given_options(const CLI::App& command) {
+    std::set<std::string> names;
+    for (const CLI::Option* const each : command.get_options()) {
+        if (each->count() != 0) names.insert(each->get_name());
+    }
+    return names;
 }
 
 void add_dry_run_option(CLI::App& command, bool& is_dry_run) {
@@ -294,18 +305,13 @@ void add_submit_options(CLI::App& command, submit_options& options) {
                     "While work waits in the job, add workers on further daemons, up to so many processes")
         ->check(CLI::Range(1, 1024))
         ->type_name("N");
-    const CLI::Option* const restarts =
-        add_job_count(command, "--max-restarts", spec.max_restarts,
-                      "Restarts after the main process, a rank or a task has failed; --ranks raises the default to 3", 0, 1000000);
+    add_job_count(command, "--max-restarts", spec.max_restarts, "Restarts after the main process, a rank or a task has failed", 0, 1000000);
     add_job_count(command, "--requeues", spec.max_requeues, "Restarts after the daemon of the main process or of a rank was lost", 0,
                   1000000);
-    const auto set_ranks = [&spec, restarts](const std::string& range) {
-        spec.peers = spec.settings.ranks.emplace(parse_rank_range(range)).min;
-        if (restarts->count() == 0) spec.max_restarts = default_rank_restarts;
-    };
+    const auto set_ranks = [&spec](const std::string& range) { spec.peers = spec.settings.ranks.emplace(parse_rank_range(range)).min; };
     command
         .add_option_function<std::string>("--ranks", set_ranks,
-                                          "Start so many copies of any program as torchrun does, and restart all when one fails")
+                                          "Start so many copies of any program as torchrun does, and end all when one fails")
         ->type_name("N|MIN:MAX")
         ->check(check_by(parse_rank_range))
         ->excludes("--peers")
@@ -322,11 +328,14 @@ void add_submit_options(CLI::App& command, submit_options& options) {
 }
 
 void add_request_options(CLI::App& command, client::job_request& request) {
-    command.add_option("--id", request.job.spec.id, "The job's id; if that job exists, attach to it (default: a random one)")
+    command.add_option("--id", request.job.spec.id, "The job's id; the same request attaches to it again (default: a random one)")
         ->type_name("ID")
         ->check(check_by(check_job_id));
-    command.add_flag("--resume", request.resumes, "If the job has ended without success, run it again with this program and options")
+    command
+        .add_flag("--resume", request.resumes,
+                  "If the job has ended without success, run it again with this program; options that are not given are kept")
         ->needs("--id");
+    command.add_flag("--replace", request.job.replaces, "Drop the options that are not given again")->needs("--resume");
     command
         .add_option("--after", request.job.spec.settings.after,
                     "Start only when that job has succeeded, and fail if it fails; may be repeated")
@@ -345,7 +354,7 @@ void add_request_options(CLI::App& command, client::job_request& request) {
         ->type_name("ID")
         ->check(check_by(check_job_id));
     add_submit_options(command, request.job);
-    add_output_option(command, request.job.spec.settings);
+    add_result_options(command, request.job.spec.settings);
 }
 
 void add_submit(command_line& line) {
@@ -356,6 +365,7 @@ void add_submit(command_line& line) {
         "It prints the job's output and returns its exit code. Ctrl-C leaves the job running; `peerd stop ID` ends it.");
     add_request_options(submit, job);
     submit.add_flag("-d,--detach", job.detaches, "Print the id and return once the job is recorded");
+    add_all_starts_option(submit, job.accepts_all_starts);
     add_dry_run_option(submit, job.is_dry_run);
     add_mesh_options(submit, job.job.mesh);
     for (CLI::Option* const each :

@@ -26,7 +26,7 @@ void add_submit_options(CLI::App& command, submit_options& options);
 void add_queue_options(CLI::App& command, submit_options& options);
 /// Call it after --env has been added, whose list and check it shares.
 void add_env_file_option(CLI::App& command, std::vector<std::string>& environment);
-/// Adds --files, --working-dir, --exclude, --library, --no-libraries, --image, --use-entrypoint, --conda, --pip and --rebuild.
+/// Adds --files, --working-dir, --host-dir, --exclude, --library, --no-libraries, --image, --use-entrypoint, --conda, --pip and --rebuild.
 void add_bundle_options(CLI::App& command, bundle_options& options);
 /// Returns the words after the options. They begin with entry_point_word if that is what the options ask for.
 std::vector<std::string> words_of_program(const CLI::App& command);
@@ -36,7 +36,8 @@ CLI::Option* add_ranks_per_host_option(CLI::App& command, const std::function<vo
 void add_secret_option(CLI::App& command, std::vector<std::string>& names);
 /// Adds --volume and --commit-every.
 void add_volume_options(CLI::App& command, job_settings& settings);
-void add_output_option(CLI::App& command, job_settings& settings);
+/// Adds --output and --helpers.
+void add_result_options(CLI::App& command, job_settings& settings);
 /// Throws start_failure with the reason if the first remaining word is an option that only other commands for jobs have.
 void refuse_option_of_others(const CLI::App& command);
 /// Throws start_failure if the command line names no program.
@@ -45,8 +46,11 @@ void add_dry_run_option(CLI::App& command, bool& is_dry_run);
 /// Says that the checks have passed, and returns the exit code.
 int report_dry_run(const sent_items& sent, bool json);
 nlohmann::json sent_json(const sent_items& sent);
-/// Warns once, if this command has input that the job does not get.
-void warn_of_unread_input(const std::vector<std::string>& argv);
+/// Throws start_failure if this command has input that the program would not get.
+void refuse_unread_input(const submit_options& options);
+void add_all_starts_option(CLI::App& command, bool& accepts_all_starts);
+/// Returns the names of the options on the command line.
+std::set<std::string> given_options(const CLI::App& command);
 
 /// Submits a new job that this command is to hold.
 job_record submit_held_job(observer& looking, const submit_options& options, const std::vector<std::string>& argv);

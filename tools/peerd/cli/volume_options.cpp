@@ -28,13 +28,16 @@ void add_volume_options(CLI::App& command, job_settings& settings) {
         ->needs(volume);
 }
 
-void add_output_option(CLI::App& command, job_settings& settings) {
+void add_result_options(CLI::App& command, job_settings& settings) {
+    command.add_flag("--helpers", settings.has_helpers,
+                     "Processes that still run when the program succeeds may be stopped, without failing the job");
     const auto add = [&settings](const std::vector<std::string>& all) {
         for (const std::string& each : all) add_output_path(settings, each);
     };
     command
-        .add_option_function<std::vector<std::string>>(
-            "--output", add, "File or folder of the working directory to keep in the volume output-ID when the job ends; may be repeated")
+        .add_option_function<std::vector<std::string>>("--output", add,
+                                                       "File or folder of the working directory that the job must make. Only these are "
+                                                       "kept in the volume output-ID, and they do not expire; may be repeated")
         ->type_name("PATH")
         ->allow_extra_args(false)
         ->check(check_by([](const std::string& text) {

@@ -4,17 +4,9 @@
 
 #include <filesystem>
 
-#include <fcntl.h>
-
 namespace peerd::client {
 
 namespace {
-
-bool begins_database(covey::bytes_view contents) {
-    constexpr std::string_view sqlite_magic{"SQLite format 3\0", 16};
-    const std::string_view head = covey::as_text(contents);
-    return head.size() >= sqlite_magic.size() && (head.starts_with(sqlite_magic) || head.substr(8, 4) == "DUCK");
-}
 
 /// Returns those that it could have.
 std::vector<std::string> journal_paths_of(const std::string& path) {
@@ -29,7 +21,7 @@ bool is_stored_database(storage_client& client, const volumes::volume_store& vol
     const volumes::file_entry* const entry = volumes::find_file(files, path);
     if (entry == nullptr || entry->pieces.empty()) return false;
     const covey::storage::bytes chunk = client.self().run(volume.read_chunk(entry->pieces[0].chunk, path));
-    return begins_database(volumes::piece_in(chunk, entry->pieces[0]));
+    return begins_database(covey::as_text(volumes::piece_in(chunk, entry->pieces[0])));
 }
 
 }  // namespace
@@ -40,19 +32,6 @@ std::vector<std::string> find_journals(storage_client& client, const volumes::vo
     std::erase_if(found,
                   [&files](const std::string& each) { return !files.contains(each) || files.at(each).kind != volumes::entry_kind::file; });
     if (!found.empty() && !is_stored_database(client, volume, files, path)) found.clear();
-    return found;
-}
-
-std::vector<std::string> find_local_journals(const std::string& path) {
-    std::vector<std::string> found;
-    const covey::util::descriptor file(open(path.c_str(), O_RDONLY | O_NONBLOCK | O_CLOEXEC));
-    std::array<std::byte, 16> head{};
-    if (!file || covey::util::read_all(file.get(), head, 0) < 0 || !begins_database(head)) return found;
-    for (const std::string& each : journal_paths_of(path)) {
-        std::error_code absent;
-        const std::uintmax_t size = std::filesystem::file_size(each, absent);
-        if (!absent && size != 0 && !each.ends_with("-shm")) found.push_back(each.substr(path.size()));
-    }
     return found;
 }
 

@@ -1,6 +1,7 @@
 // Keeps a database of SQLite or DuckDB together with its journals when the client stores, fetches or deletes single files.
 #pragma once
 
+#include <peerd/bundles/special_files.hpp>
 #include <peerd/client/volume_client.hpp>
 
 namespace peerd::client {
@@ -8,8 +9,6 @@ namespace peerd::client {
 /// Returns the paths of the journals in `files`, if `path` is such a database.
 std::vector<std::string> find_journals(storage_client& client, const volumes::volume_store& volume, const volumes::file_set& files,
                                        const std::string& path);
-/// Returns the suffixes of the journals that have transactions of a local file, if that is such a database.
-std::vector<std::string> find_local_journals(const std::string& path);
 /// Returns the journals that an upload would leave beside a file that it replaces.
 std::vector<std::string> find_stale_journals(const volumes::file_set& latest, const volumes::file_changes& changes);
 

@@ -19,6 +19,8 @@ struct submit_options {
     std::string lines_file;       ///< of --each-line
     std::uint32_t max_peers = 0;  ///< 0: the job does not grow
     bool keeps_volume_versions = false;
+    std::set<std::string> given;  ///< the names of the options on the command line
+    bool replaces = false;        ///< it keeps no options of the job or schedule with its name
 };
 
 /// As check_ranks_per_host, but throws start_failure.
@@ -31,10 +33,11 @@ struct job_draft {
     bool keeps_volume_versions = false;
 };
 
-/// It builds the image. Throws start_failure for a program that cannot be run.
-job_draft draft_job(const submit_options& options, const std::vector<std::string>& argv);
-/// The same for a program that runs later, so that a failure has no exit code of its own.
+/// For an app. It builds the image.
 job_draft draft_service(const submit_options& options, const std::vector<std::string>& argv);
+/// The same for a job or schedule, whose record says what was sent. It keeps the other options of `earlier`, which may be null. Throws
+/// start_failure for a program that cannot be run.
+job_draft draft_request(const submit_options& options, const std::vector<std::string>& argv, const job_spec* earlier);
 /// Creates its volumes, and sends the files that the daemon lacks.
 job_spec send_draft(observer& looking, covey::peer_id daemon, const job_draft& draft);
 /// Returns the same without an effect, and checks its secrets. `promised`: volumes that will exist by then.

@@ -1,7 +1,7 @@
 #include <peerd/client/jobs.hpp>
 
-#include <peerd/apps/schedule_options.hpp>
-#include <peerd/bundles/named_files.hpp>
+#include <peerd/apps/schedules.hpp>
+#include <peerd/client/kept_options.hpp>
 #include <peerd/client/running_volumes.hpp>
 #include <peerd/hosting/deploy.hpp>
 #include <peerd/jobs/task_set.hpp>
@@ -87,30 +87,20 @@ void commit_parent(observer& looking, const job_settings& child) {
     std::fprintf(stderr, "peerd: warning: the new job may not see what this job has written to its volumes: %s\n", obstacle.c_str());
 }
 
-/// Says what differs in a job that had the id already.
-void warn_of_kept_request(const job_spec& given, job_spec kept) {
-    std::erase_if(kept.environment, [](const std::string& each) { return variable_name(each) == instance_variable; });
-    const auto tasks_of = [](const job_spec& spec) { return task_set::parse(spec.settings.array.tasks.value_or("")).text(); };
-    const auto options_of = [](const job_spec& spec) {
-        const job_settings& all = spec.settings;
-        return std::tie(all.volumes, all.volume_folders, all.outputs, all.secrets, all.time_limit_s, spec.where, spec.needs.gpus,
-                        spec.needs.memory_mib);
-    };
-    const char* other = options_of(kept) != options_of(given) ? "other volumes or options" : nullptr;
-    if (kept.environment != given.environment) other = "other variables";
-    if (tasks_of(kept) != tasks_of(given) || kept.settings.array.lines != given.settings.array.lines) other = "other tasks";
-    if (kept.program != given.program) other = "another program or other files";
-    if (kept.argv != given.argv) other = "another program or arguments";
-    if (other != nullptr) std::fprintf(stderr, "peerd: job %s exists with %s, which are kept\n", given.id.c_str(), other);
+job_draft draft_submission(observer& looking, covey::peer_id daemon, const job_request& request) {
+    std::optional<stored_request> earlier;
+    if (request.resumes && !request.job.replaces)
+        earlier = ask_daemon(looking, daemon, records_deadline, tell_stored_request, request.job.spec.id, false);
+    return draft_request(request.job, request.argv, earlier ? &earlier->spec : nullptr);
 }
 
-/// A resumed job has only the options of the new request.
-void warn_of_dropped_options(const job_spec& earlier, const job_spec& resumed) {
-    std::vector<std::string> dropped = options_of_job(earlier, std::nullopt);
-    for (const std::string& each : options_of_job(resumed, std::nullopt)) std::erase(dropped, each);
-    if (dropped.empty()) return;
-    std::fprintf(stderr, "peerd: warning: job %s is resumed without %s; give each option again, or use `peerd rerun`, which keeps them\n",
-                 resumed.id.c_str(), list_of_names(dropped, dropped.size()).c_str());
+void require_same_request(const job_spec& request, const job_record& stored) {
+    const char* const other = find_difference(request, stored.spec);
+    if (other == nullptr) return;
+    const char* const remedy = stored.phase == job_phase::succeeded ? "use another --id, or `peerd forget` that job first"
+                               : stored.has_ended()                 ? "add --resume, or use another --id"
+                                                                    : "use another --id, or stop that job and add --resume";
+    throw_failure(failure_code::conflict, "job " + request.id + " exists with " + other, remedy);
 }
 
 }  // namespace
@@ -133,7 +123,7 @@ std::string new_job_id() { return "job-" + to_hex(random_id() >> 24, 10); }
 
 submission submit(observer& looking, const job_request& request) {
     const covey::peer_id daemon = find_state_daemon(looking);
-    const job_draft draft = draft_job(request.job, request.argv);
+    const job_draft draft = draft_submission(looking, daemon, request);
     commit_parent(looking, draft.spec.settings);
     const job_spec spec = completed(send_draft(looking, daemon, draft));
     const std::optional<job_record> earlier = request.resumes ? find_resumable(looking, spec.id) : std::nullopt;
@@ -147,17 +137,13 @@ submission submit(observer& looking, const job_request& request) {
     } catch (const covey::error& e) {
         throw covey::error(covey::errc::unreachable, words_of(e) + "; the job may have been recorded, so retry with --id " + spec.id);
     }
-    if (made.is_new && earlier) warn_of_dropped_options(earlier->spec, made.job.spec);
-    if (!made.is_new) warn_of_kept_request(spec, made.job.spec);
-    if (request.resumes && !made.is_new && !made.job.has_ended())
-        std::fprintf(stderr, "peerd: warning: job %s has not ended, so it is not resumed, and keeps the options that it had\n",
-                     spec.id.c_str());
+    if (!made.is_new) require_same_request(spec, made.job);
     return made;
 }
 
 sent_items check(observer& looking, const job_request& request) {
     const covey::peer_id daemon = find_state_daemon(looking);
-    const job_draft draft = draft_job(request.job, request.argv);
+    const job_draft draft = draft_submission(looking, daemon, request);
     const job_spec spec = completed(check_draft(looking, draft));
     ask_daemon(looking, daemon, records_deadline, check_submission, spec);
     return list_draft(draft);
@@ -181,12 +167,6 @@ job_record await_job(observer& looking, const std::string& id, job_phase phase, 
     return job;
 }
 
-data_losses losses_of(const job_record& job) {
-    data_losses all;
-    for (const auto& [cause, kind] : job.spec.settings.progress.losses) all.push_back({kind, cause});
-    return all;
-}
-
 std::string read_log(observer& looking, const std::string& id) {
     const std::optional<job_record> job = find_unless_direct(looking, id);
     if (!job && !is_user_of(looking.options())) {
@@ -204,6 +184,14 @@ std::optional<job_record> find_unless_direct(observer& looking, const std::strin
 } catch (const std::exception& e) {
     if (is_from_callee(e) && id.size() == 8 && id.find_first_not_of("0123456789abcdef") == std::string::npos) return std::nullopt;
     throw;
+}
+
+void forget(observer& looking, const std::string& id) {
+    find_state_daemon(looking);
+    bool has_existed = false;
+    for (const covey::member& each : state_daemons(looking))
+        has_existed = ask_daemon(looking, each.id(), 1min, forget_job, id) || has_existed;
+    if (!has_existed) throw_failure(failure_code::not_found, "no job " + id + " was submitted", "`peerd ps --all` lists the jobs");
 }
 
 stopping_job stop(observer& looking, const std::string& id) {

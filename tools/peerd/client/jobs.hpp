@@ -26,7 +26,6 @@ job_record require_job(observer& looking, const std::string& id);
 /// Returns when the job has ended, or has reached that phase. It outlasts the loss of daemons.
 job_record await_job(observer& looking, const std::string& id, job_phase phase = job_phase::succeeded,
                      std::optional<double> timeout_s = {});
-data_losses losses_of(const job_record& job);
 /// Returns the lines of both streams so far.
 std::string read_log(observer& looking, const std::string& id);
 
@@ -35,6 +34,8 @@ struct stopping_job {
     bool was_submitted = false;
 };
 stopping_job stop(observer& looking, const std::string& id);
+/// Removes the record and the logs of an ended job.
+void forget(observer& looking, const std::string& id);
 /// Jobs of `peerd run` need no quorum, so for their ids this returns nothing when the records cannot be read.
 std::optional<job_record> find_unless_direct(observer& looking, const std::string& id);
 

@@ -1,8 +1,5 @@
 #include <peerd/client/schedules.hpp>
 
-#include <peerd/apps/schedule_options.hpp>
-#include <peerd/bundles/exclusions.hpp>
-#include <peerd/bundles/named_files.hpp>
 #include <peerd/launch/job_monitor.hpp>
 
 #include <algorithm>
@@ -12,39 +9,44 @@ namespace peerd::client {
 
 namespace {
 
-/// Also warns of what it drops from the schedule that it replaces.
-job_draft draft_schedule(observer& looking, covey::peer_id daemon, const schedule_request& request) {
-    job_draft draft = draft_service(request.job, request.argv);
-    if (!request.job.lines_file.empty())
-        std::fputs("peerd: every run gets the lines that --each-line has now; add the schedule again when they change\n", stderr);
-    std::vector<std::string> dropped = looking.call(covey::on(daemon), tell_schedule_options, request.name);
-    warn_of_dropped_exclusions(dropped, request.job.bundle, draft.files);
-    std::optional<bundle_manifest> manifest;
-    if (draft.files.has_files) manifest = bundle_manifest::decode(draft.files.blobs.back().data);
-    for (const std::string& each : options_of_schedule(request.rule, draft.spec, manifest)) std::erase(dropped, each);
-    std::erase_if(dropped, [](const std::string& each) { return each.starts_with(exclusion_mark); });
-    if (!dropped.empty()) {
-        std::fprintf(stderr, "peerd: warning: replacing the schedule drops %s; give each option again to keep it\n",
-                     list_of_names(dropped, dropped.size()).c_str());
-    }
-    return draft;
+struct schedule_draft {
+    job_draft job;
+    schedule_rule rule;
+    bool exists = false;
+};
+
+schedule_draft draft_schedule(observer& looking, covey::peer_id daemon, const schedule_request& request) try {
+    std::optional<stored_request> earlier = looking.call(covey::on(daemon), tell_stored_request, request.name, true);
+    const bool exists = earlier.has_value();
+    if (request.job.replaces) earlier.reset();
+    schedule_rule rule = request.rule;
+    if (earlier && !request.job.given.contains("--zone")) rule.zone = earlier->rule.zone;
+    if (earlier && !request.job.given.contains("--missed")) rule.missed = earlier->rule.missed;
+    if (earlier && !request.job.given.contains("--overlap")) rule.overlap = earlier->rule.overlap;
+    job_draft draft = draft_request(request.job, request.argv, earlier ? &earlier->spec : nullptr);
+    if (draft.spec.settings.array.lines)
+        std::fputs("peerd: every run gets the lines that were sent; add the schedule again with --each-line when they change\n", stderr);
+    return {std::move(draft), std::move(rule), exists};
+} catch (const start_failure&) {
+    const failure_report why = current_failure();  // the program runs later, so a failure has no exit code of its own
+    throw_failure(why.code, why.cause, why.remedy);
 }
 
 }  // namespace
 
 stored_schedule store_schedule(observer& looking, const schedule_request& request) {
     const covey::peer_id daemon = find_state_daemon(looking);
-    const job_spec spec = send_draft(looking, daemon, draft_schedule(looking, daemon, request));
-    const bool replaces = std::ranges::count(looking.call(covey::on(daemon), list_schedules), request.name, &schedule_summary::name) != 0;
-    return {looking.call(covey::on(daemon), add_schedule, request.name, request.rule, spec), replaces};
+    const schedule_draft draft = draft_schedule(looking, daemon, request);
+    const job_spec spec = send_draft(looking, daemon, draft.job);
+    return {looking.call(covey::on(daemon), add_schedule, request.name, draft.rule, spec), draft.exists};
 }
 
 sent_items check(observer& looking, const schedule_request& request) {
     const covey::peer_id daemon = find_state_daemon(looking);
-    const job_draft draft = draft_schedule(looking, daemon, request);
-    const job_spec spec = check_draft(looking, draft);
-    looking.call(covey::on(daemon), check_schedule, request.name, request.rule, spec);
-    return list_draft(draft);
+    const schedule_draft draft = draft_schedule(looking, daemon, request);
+    const job_spec spec = check_draft(looking, draft.job);
+    looking.call(covey::on(daemon), check_schedule, request.name, draft.rule, spec);
+    return list_draft(draft.job);
 }
 
 std::vector<schedule_summary> all_schedules(observer& looking) {
@@ -53,6 +55,11 @@ std::vector<schedule_summary> all_schedules(observer& looking) {
 
 std::string fire_schedule(observer& looking, const std::string& name, bool is_forced) {
     return looking.call(covey::on(find_state_daemon(looking)), run_schedule, name, own_name(), is_forced);
+}
+
+void set_schedule_paused(observer& looking, const std::string& name, bool pauses) {
+    if (!looking.call(covey::on(find_state_daemon(looking)), pause_schedule, name, pauses))
+        throw_failure(failure_code::not_found, "there is no schedule " + name);
 }
 
 void delete_schedule(observer& looking, const std::string& name) {

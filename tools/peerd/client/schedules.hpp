@@ -24,5 +24,6 @@ std::vector<schedule_summary> all_schedules(observer& looking);
 /// Submits its job now, and returns the id.
 std::string fire_schedule(observer& looking, const std::string& name, bool is_forced);
 void delete_schedule(observer& looking, const std::string& name);
+void set_schedule_paused(observer& looking, const std::string& name, bool pauses);
 
 }  // namespace peerd::client

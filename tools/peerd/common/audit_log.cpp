@@ -9,8 +9,10 @@
 
 #include <algorithm>
 #include <cstdio>
-#include <deque>
 #include <fstream>
+#include <memory>
+#include <set>
+#include <sstream>
 
 #include <fcntl.h>
 #include <sys/stat.h>
@@ -40,9 +42,11 @@ void audit_log::append(const audit_entry& entry, bool is_part) {
         for (int age = older_audit_files; age > 0; --age) std::rename(audit_file(m_path, age - 1).c_str(), audit_file(m_path, age).c_str());
         info.st_size = 0;
     }
-    const nlohmann::json fields{{"version", 1},           {"time_ms", entry.time_ms}, {"who", entry.who},
-                                {"action", entry.action}, {"object", entry.object},   {"detail", entry.detail}};
+    const nlohmann::json fields{{"version", 1},           {"time_ms", entry.time_ms}, {"who", entry.who},  {"action", entry.action},
+                                {"object", entry.object}, {"detail", entry.detail},   {"daemon", m_daemon}};
     std::string line = fields.dump(-1, ' ', false, nlohmann::json::error_handler_t::replace) + "\n";
+    if (std::ssize(m_unreplicated) < max_audit_file_bytes) m_unreplicated += line;
+    if (m_on_entry) m_on_entry();
     const covey::util::descriptor file(open(m_path.c_str(), O_RDWR | O_CREAT | O_APPEND | O_CLOEXEC, 0600));
     // A crash or a full disk may have cut the last line.
     if (char end = '\n'; info.st_size != 0 && pread(file.get(), &end, 1, info.st_size - 1) == 1 && end != '\n') line.insert(0, "\n");
@@ -50,29 +54,44 @@ void audit_log::append(const audit_entry& entry, bool is_part) {
         std::fprintf(stderr, "peerd: cannot write to %s: %s", m_path.c_str(), line.c_str());
 }
 
-std::vector<audit_entry> audit_log::read(const caller& reader, std::size_t limit) const {
-    std::vector<std::ifstream> files;
-    {
-        const std::lock_guard lock(m_mutex);
-        for (int age = 0; age <= older_audit_files; ++age) files.emplace_back(audit_file(m_path, age));
-    }
-    std::vector<audit_entry> all;
-    for (std::ifstream& file : files) {
-        std::deque<audit_entry> latest;
-        for (std::string line; all.size() < limit && std::getline(file, line);) {
+std::vector<audit_entry> audit_log::read(const caller& reader, std::size_t limit, const std::string& replicated) const {
+    std::vector<std::unique_ptr<std::istream>> sources;
+    sources.push_back(std::make_unique<std::istringstream>(replicated));
+    std::unique_lock lock(m_mutex);
+    for (int age = 0; age <= older_audit_files; ++age) sources.push_back(std::make_unique<std::ifstream>(audit_file(m_path, age)));
+    const std::string own = m_daemon;
+    lock.unlock();
+    std::set<audit_entry> all;
+    for (const std::unique_ptr<std::istream>& source : sources) {
+        for (std::string line; std::getline(*source, line);) {
             try {
                 const nlohmann::json fields = nlohmann::json::parse(line);
-                audit_entry entry{fields.at("time_ms"), fields.at("who"), fields.at("action"), fields.at("object"), fields.at("detail")};
-                if (!reader.owns(entry.object) && entry.who != reader.name) continue;
-                latest.push_back(std::move(entry));
-                if (all.size() + latest.size() > limit) latest.pop_front();
+                audit_entry entry{fields.at("time_ms"), fields.at("who"),    fields.at("action"),
+                                  fields.at("object"),  fields.at("detail"), fields.value("daemon", own)};
+                if (reader.owns(entry.object) || entry.who == reader.name) all.insert(std::move(entry));
+                if (all.size() > limit) all.erase(all.begin());
             } catch (const nlohmann::json::exception&) {
                 // It was cut.
             }
         }
-        all.insert(all.begin(), latest.begin(), latest.end());
     }
-    return all;
+    return {all.begin(), all.end()};
+}
+
+void audit_log::connect(std::string daemon, std::function<void()> on_entry) {
+    const std::lock_guard lock(m_mutex);
+    m_daemon = std::move(daemon);
+    m_on_entry = std::move(on_entry);
+}
+
+std::string audit_log::unreplicated(std::size_t bytes) const {
+    const std::lock_guard lock(m_mutex);
+    return m_unreplicated.substr(0, std::min(m_unreplicated.find('\n', bytes), m_unreplicated.size()) + 1);
+}
+
+void audit_log::note_replicated(std::size_t bytes) {
+    const std::lock_guard lock(m_mutex);
+    m_unreplicated.erase(0, bytes);
 }
 
 void audit(const caller& who, std::string action, std::string object, std::string detail, bool is_part) {

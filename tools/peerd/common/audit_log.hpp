@@ -4,6 +4,7 @@
 #include <peerd/common/callers.hpp>
 
 #include <cstdint>
+#include <functional>
 #include <mutex>
 #include <string>
 #include <vector>
@@ -17,6 +18,9 @@ struct audit_entry {
     std::string action;        ///< such as "secret set"
     std::string object;        ///< a stored name
     std::string detail;
+    std::string daemon{};  ///< the name of the one that was asked; it may be empty in a stored entry
+
+    friend auto operator<=>(const audit_entry&, const audit_entry&) = default;
 };
 
 /// Thread-safe. Its functions block.
@@ -26,13 +30,22 @@ public:
 
     /// A failure is reported on standard error. `is_part`: it is one of many steps of a command, which get one entry.
     void append(const audit_entry& entry, bool is_part);
-    /// Returns the latest entries that the reader has caused, or that concern what it owns; the oldest first.
-    std::vector<audit_entry> read(const caller& reader, std::size_t limit) const;
+    /// Returns the latest entries that the reader has caused, or that concern what it owns; the oldest first. `replicated`: more
+    /// lines, which may repeat its own.
+    std::vector<audit_entry> read(const caller& reader, std::size_t limit, const std::string& replicated) const;
+
+    /// Call it before the first entry. `on_entry` is called after each.
+    void connect(std::string daemon, std::function<void()> on_entry);
+    /// Returns the oldest lines that the record store lacks, up to about that size.
+    std::string unreplicated(std::size_t bytes) const;
+    void note_replicated(std::size_t bytes);
 
 private:
     const std::string m_path;
     mutable std::mutex m_mutex;
     audit_entry m_last;
+    std::string m_daemon, m_unreplicated;
+    std::function<void()> m_on_entry;
 };
 
 /// Adds an entry if this daemon has a log. Call it in a remote function, once the change is made.

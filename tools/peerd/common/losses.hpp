@@ -1,4 +1,4 @@
-// What a job or replica has written, and is not where it should be.
+// What a replica has written, and is not where it should be. A job fails instead.
 #pragma once
 
 #include <cstddef>
@@ -8,17 +8,11 @@
 
 namespace peerd {
 
-/// These are stored and printed.
+/// These are printed.
 namespace loss_kind {
 inline constexpr const char* failed_commit = "failed_commit";
-inline constexpr const char* replaced_file = "replaced_file";  ///< of --output
-inline constexpr const char* dropped_output = "dropped_output";
-inline constexpr const char* discarded_files = "discarded_files";  ///< a job has changed or added them in its private folder
-inline constexpr const char* unconfirmed = "unconfirmed";          ///< a daemon has not said whether its last commit has succeeded
-inline constexpr const char* missing_output = "missing_output";
-inline constexpr const char* stale_output = "stale_output";            ///< the output of an earlier start is mixed with the last one's
-inline constexpr const char* stopped_processes = "stopped_processes";  ///< a program has succeeded before its descendants had ended
-inline constexpr const char* dangling_link = "dangling_link";          ///< in a mounted folder, or in what was committed
+inline constexpr const char* unconfirmed = "unconfirmed";      ///< a daemon has not said whether its last commit has succeeded
+inline constexpr const char* dangling_link = "dangling_link";  ///< in a mounted folder, or in what was committed
 }  // namespace loss_kind
 
 /// Sent in calls.
@@ -30,7 +24,7 @@ struct data_loss {
 };
 using data_losses = std::vector<data_loss>;
 
-/// Of one job, or one start of a replica.
+/// Of one start of a replica.
 inline constexpr std::ptrdiff_t max_losses_of_kind = 12;
 
 }  // namespace peerd

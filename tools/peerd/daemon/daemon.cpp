@@ -1,5 +1,6 @@
 #include <peerd/daemon/daemon.hpp>
 
+#include <peerd/access/audit_records.hpp>
 #include <peerd/access/function_service.hpp>
 #include <peerd/access/job_logins.hpp>
 #include <peerd/access/rights.hpp>
@@ -43,6 +44,7 @@
 #include <csignal>
 #include <cstdio>
 #include <filesystem>
+#include <list>
 #include <thread>
 
 #include <malloc.h>
@@ -82,14 +84,14 @@ covey::task<void> keep_running(task_maker make) {
 }
 
 /// Runs `step` whenever the event is set, and at least once per `interval`. A step that fails is simply run again.
-covey::task<void> repeat(task_maker step, covey::event& woken, covey::duration interval) {
+covey::task<void> repeat(task_maker step, covey::event& woken, std::function<covey::duration()> interval) {
     for (;;) {
         try {
             co_await step();
         } catch (const std::exception&) {
             // A stop request ends the pause below.
         }
-        co_await pause_until(woken, interval);
+        co_await pause_until(woken, interval());
     }
 }
 
@@ -143,6 +145,7 @@ public:
                  [this] {
                      m_report_now.set();  // a report makes the leader schedule
                      m_files_changed.set();
+                     end_rest();
                  }),
           m_storage(options.state, options.scaling.is_worker),
           m_volumes(m_jobs, host, m_storage),
@@ -155,6 +158,7 @@ public:
         const std::string address = to_string(self.address());
         const std::chrono::milliseconds lease = std::chrono::seconds(m_options.state.lease_s);
         m_records.attach(self);
+        m_sharing.audit().connect(self.members().front().name(), [this] { m_audit_changed.set(); });
         covey::scope& tasks = m_tasks.emplace(self.root_context());
         const bool has_no_storage = m_options.scaling.is_worker && m_options.state.storage.empty();
         host_report identity = identity_of(m_options, m_records, self);
@@ -169,10 +173,10 @@ public:
                               [this] {
                                   m_report_now.set();
                                   m_apps_changed.set();
+                                  end_rest();
                               },
                               [this](const std::string& id, std::uint64_t first) { return copy_job_log(m_jobs, id, first); },
-                              {m_options.state.directory, m_host.programs().directory()},
-                              [this](const std::string& id, const data_losses& losses) { return m_jobs.add_losses(id, losses); }});
+                              {m_options.state.directory, m_host.programs().directory()}});
         job_agent& agent = m_agent.emplace(job_agent{m_records, runner, m_report_now, lease});
         const std::string& bound = m_options.peer.advertise.empty() ? address : m_options.mesh.address;
         const std::filesystem::path addresses_file = std::filesystem::absolute(m_options.state.directory + app_addresses_file);
@@ -191,32 +195,34 @@ public:
         provide(self.services(), static_cast<capacity_lender&>(runner));
         provide(self.services(), m_records, m_files, m_secrets, m_leader, m_jobs, m_storage, m_volumes, agent, *m_apps);
 
-        tasks.spawn(repeat([this] { return m_records.tick(); }, m_never, m_records.tick_interval()));
-        tasks.spawn(repeat([&agent] { return agent.report(); }, m_report_now, std::min<covey::duration>(1s, lease / 10)));
-        tasks.spawn(repeat([&runner] { return as_task([&runner] { runner.check_lease(); }); }, m_never, lease / 20));
-        tasks.spawn(repeat([&runner] { return runner.check_disks(); }, m_never, 1s));
-        tasks.spawn(repeat([this] { return m_leader.schedule(); }, m_leader.has_news(), 250ms));
-        tasks.spawn(repeat([this] { return m_files.keep(); }, m_files_changed, 1s));
-        tasks.spawn(repeat([this] { return m_volumes.trim_cache(); }, m_never, 1min));
-        tasks.spawn(repeat([this] { return m_volumes.guard_disk(); }, m_never, 250ms));
-        if (!m_options.mesh.certificates.empty()) tasks.spawn(repeat([this] { return m_sharing.refresh(); }, m_never, 1s));
-        if (!m_options.authority_key_file.empty()) tasks.spawn(repeat([this] { return renew_spare_logins(m_records); }, m_never, 10s));
-        tasks.spawn(repeat([this] { return m_abandoned.sweep(); }, m_never, 10s));
-        tasks.spawn(repeat(release_memory, m_never, 10s));
+        keep_up([this] { return m_records.tick(); }, m_records.tick_interval());
+        keep_up([&agent] { return agent.report(); }, std::min<covey::duration>(1s, lease / 10), &m_report_now);
+        keep_up([&runner] { return as_task([&runner] { runner.check_lease(); }); }, lease / 20);
+        keep_up([&runner] { return runner.check_disks(); }, 1s);
+        keep_up([this] { return m_leader.schedule(); }, 250ms, &m_leader.has_news());
+        keep_up([this] { return m_files.keep(); }, 1s, &m_files_changed);
+        keep_up([this] { return m_volumes.trim_cache(); }, 1min);
+        keep_up([this] { return m_volumes.guard_disk(); }, 250ms);
+        keep_up([&runner] { return as_task([&runner] { runner.check_journals(); }); }, 100ms);
+        keep_up([this] { return replicate_new_entries(); }, 10s, &m_audit_changed);
+        if (!m_options.mesh.certificates.empty()) keep_up([this] { return m_sharing.refresh(); }, 1s);
+        if (!m_options.authority_key_file.empty()) keep_up([this] { return renew_spare_logins(m_records); }, 10s);
+        keep_up([this] { return m_abandoned.sweep(); }, 10s);
+        keep_up(release_memory, 10s);
         tasks.spawn(keep_running([this] { return run_schedules(m_jobs); }));
-        tasks.spawn(repeat([this] { return as_task([this] { m_apps->update(); }); }, m_apps_changed, 250ms));
-        tasks.spawn(repeat([this] { return m_apps->synchronize(false); }, m_app_records_changed, 250ms));
+        keep_up([this] { return as_task([this] { m_apps->update(); }); }, 250ms, &m_apps_changed);
+        keep_up([this] { return m_apps->synchronize(false); }, 250ms, &m_app_records_changed);
+        tasks.spawn(keep_running([this] { return watch_for_work(); }));
         tasks.spawn(keep_running([this] { return report_activity(m_records, m_host); }));
     }
 
     /// Takes no more jobs, lets workers leave, and waits for the jobs whose main peer is here.
-    void finish_jobs(std::chrono::milliseconds timeout) {
-        if (timeout == 0ms) return;
+    void finish_jobs() {
+        if (!may_finish_jobs()) return;
         m_runner->begin_draining();
         m_apps->begin_leaving();
         m_host.end_workers();
-        const std::chrono::milliseconds give_up = steady_ms() + timeout;
-        while (m_runner->has_running_main() && steady_ms() < give_up) std::this_thread::sleep_for(50ms);
+        while (m_runner->has_running_main() && may_finish_jobs()) std::this_thread::sleep_for(50ms);
     }
 
     /// Ends this daemon's processes, hands their jobs back, and stops all tasks. Call it before the peer leaves.
@@ -230,6 +236,48 @@ public:
     }
 
 private:
+    /// Repeats a step at that interval, and at once when the event is set. A daemon that rests does so only every few seconds.
+    void keep_up(task_maker step, covey::duration interval, covey::event* woken = nullptr) {
+        const covey::duration at_rest = std::min<covey::duration>(5s, std::chrono::milliseconds(m_options.state.lease_s * 250));
+        const std::lock_guard lock(m_loops_mutex);
+        m_loops.push_back(woken != nullptr ? woken : &m_own_events.emplace_back());
+        m_tasks->spawn(repeat(std::move(step), *m_loops.back(), [=, this] { return m_rests ? std::max(interval, at_rest) : interval; }));
+    }
+
+    void end_rest() {
+        if (!m_rests.exchange(false)) return;
+        const std::lock_guard lock(m_loops_mutex);
+        for (covey::event* const each : m_loops) each->set();
+    }
+
+    /// A daemon rests while it is alone, and has neither jobs nor apps.
+    covey::task<void> watch_for_work() {
+        const auto has_ended = [](const std::shared_ptr<hosted_job>& job) { return job->has_ended(); };
+        const auto has_records = [this](std::string_view prefix) { return !m_records.local_copy(std::string(prefix)).empty(); };
+        for (int quiet = 0;;) {
+            co_await covey::schedule_after(500ms);
+            const store_status status = m_records.status();
+            const bool is_alone = m_records.daemons().size() == 1 && (status.store == 0 || (status.is_leader && status.voters.size() == 1));
+            const bool is_quiet = is_alone && std::ranges::all_of(m_host.jobs(), has_ended) && !has_records(apps_prefix) &&
+                                  !has_records(rollouts_prefix) && !has_records(active_jobs_prefix);
+            quiet = is_quiet ? std::min(quiet + 1, 2) : 0;
+            quiet == 2 ? m_rests.store(true) : end_rest();
+        }
+    }
+
+    /// It lets the command that has caused an entry go on first, and takes several at once.
+    covey::task<void> replicate_new_entries() {
+        if (m_sharing.audit().unreplicated(0).empty()) co_return;
+        co_await covey::schedule_after(200ms);
+        const auto alone = co_await m_replicating.lock();
+        co_await replicate_audit(m_sharing.audit(), m_records);
+    }
+
+    covey::task<void> replicate_last_entries() {
+        const auto alone = co_await m_replicating.lock();
+        if (m_records.status().leader) co_await replicate_audit(m_sharing.audit(), m_records);
+    }
+
     covey::task<void> prepare_launch(const job_spec& spec, job_order& order, launch_options& launch) {
         co_await m_files.fetch_for_launch(files_of(spec));
         co_await m_sharing.admit(spec, order.count, launch);
@@ -242,12 +290,18 @@ private:
         co_await m_volumes.mount(spec, order, launch, *m_tasks);
         if (is_replica_id(spec.id)) co_await m_apps->replicas().add_files(spec, launch);
         co_await add_workspace(m_files.store(), spec.program, launch);
+        co_await m_volumes.keep_outputs(spec, order, launch);
         co_await prepare_growing_job(m_records.self(), spec, order);
     }
 
     covey::task<void> shut_down() {
         co_await m_volumes.close();
         co_await m_agent->hand_back();
+        try {
+            co_await covey::timeout(replicate_last_entries(), 2s);
+        } catch (const std::exception&) {
+            // Its own file has them.
+        }
         co_await m_leader.close();
         m_forwarder->close();
         m_tasks->request_stop();
@@ -267,7 +321,12 @@ private:
     covey::event m_files_changed;
     covey::event m_apps_changed;
     covey::event m_app_records_changed;
-    covey::event m_never;
+    covey::event m_audit_changed;
+    covey::async_mutex m_replicating;
+    std::atomic<bool> m_rests{false};
+    std::mutex m_loops_mutex;  // guards the next two
+    std::list<covey::event> m_own_events;
+    std::vector<covey::event*> m_loops;
     record_store m_records;
     job_files m_files;
     secret_store m_secrets;
@@ -385,7 +444,7 @@ int run_up(const up_options& options) {
     std::puts(options.mesh.json ? R"({"event":"leaving"})" : "leaving");
     scaler.reset();
     if (number == SIGTERM) begin_drain();
-    if (state) state->finish_jobs(time_to_finish_jobs());
+    if (state) state->finish_jobs();
     if (state) state->close();
     if (host != nullptr) host->close();
     end_drain();

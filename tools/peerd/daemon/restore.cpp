@@ -8,6 +8,8 @@
 #include <peerd/jobs/job_arrays.hpp>
 #include <peerd/jobs/job_scheduler.hpp>
 #include <peerd/jobs/job_service.hpp>
+#include <peerd/jobs/restored_access.hpp>
+#include <peerd/jobs/shares.hpp>
 #include <peerd/launch/job_report.hpp>
 #include <peerd/records/record_database.hpp>
 #include <peerd/storage/storage_identity.hpp>
@@ -82,6 +84,7 @@ void suspend_due_firings(const record_map& records, std::vector<record_change>& 
         try {
             schedule_record schedule = decode_schedule(stored.value);
             schedule_progress& progress = schedule.progress;
+            if (decode_job(schedule.job).spec.settings.is_paused) continue;
             const auto last =
                 cron_expression(schedule.rule.cron).last_between(progress.handled, now_ms / 1000, time_zone(schedule.rule.zone));
             for (const std::int64_t firing : {std::exchange(progress.pending, 0), last.value_or(0)}) {
@@ -125,6 +128,12 @@ void prepare_restore(const std::string& directory, bool has_key, bool has_certif
     std::vector<record_change> changes;
     std::vector<std::string> jobs = suspend_restored_jobs(records_below(records, active_jobs_prefix), changes);
     suspend_due_firings(records, changes, jobs);
+    bool has_suspended = false;
+    for (const auto& [key, stored] : records) {
+        if (!key.starts_with(secrets_prefix) && !key.starts_with(shares_prefix)) continue;
+        changes.insert(changes.end(), {{key, 0, {}}, {suspended_prefix + key, stored.version, stored.value}});
+        has_suspended = true;
+    }
     // The storage may have been lost too.
     for (const auto& each : records_below(records, storage_ids_prefix)) changes.push_back({each.first, 0, {}});
     // Elsewhere, certificates are issued by hand and have no accounts.
@@ -145,6 +154,8 @@ void prepare_restore(const std::string& directory, bool has_key, bool has_certif
         if (key.starts_with(apps_prefix)) started.push_back("app " + name);
     }
     warn_of_restored("these jobs may have ended since the backup, and are held until `peerd rerun ID`", jobs);
+    if (has_suspended)
+        std::fputs("peerd: secrets and shares may have changed since the backup, and are suspended; see `peerd confirm`\n", stderr);
     warn_of_restored("these have access again even if they were removed since the backup; repeat `peerd remove` for any that were",
                      names_with_access(records), SIZE_MAX);
     const char* const others = invites_everybody

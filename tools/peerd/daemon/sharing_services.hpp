@@ -17,6 +17,7 @@ public:
     /// Adds the label of the authority. Throws std::runtime_error.
     sharing_services(const up_options& options, record_store& records, own_storage& storage, job_host& host, covey::peer_config& config);
 
+    audit_log& audit() noexcept { return m_audit; }
     void attach(covey::service_host& services);
     void start(covey::peer& self);
     /// Call it periodically if there are certificates.

@@ -4,6 +4,7 @@
 #include <peerd/common/failure.hpp>
 #include <peerd/common/services.hpp>
 #include <peerd/hosting/bundle_transfer.hpp>
+#include <peerd/hosting/drain.hpp>
 #include <peerd/hosting/host_loan.hpp>
 #include <peerd/hosting/job_host.hpp>
 #include <peerd/launch/job.hpp>
@@ -88,7 +89,7 @@ covey::task<void> take_program(covey::context& ctx, std::string hash, std::uint6
     co_await keep_pieces(arriving, pieces);
 }
 
-bool takes_jobs(covey::context& ctx) { return !host_for_submitter(ctx).is_closing(); }
+bool takes_jobs(covey::context& ctx) { return !host_for_submitter(ctx).is_closing() && !is_drain_requested(); }
 
 covey::stream<happening> run_peers(covey::context& ctx, job_order order) {
     job_host& here = host_for(ctx);

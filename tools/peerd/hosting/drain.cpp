@@ -30,6 +30,7 @@ struct drain_state {
     std::condition_variable answered;
     unsigned requests = 0;
     bool is_requested = false;
+    std::chrono::steady_clock::time_point jobs_end = std::chrono::steady_clock::time_point::max();
 };
 
 drain_state& drain_here() {
@@ -44,6 +45,7 @@ public:
         drain_state& state = drain_here();
         const std::lock_guard lock(state.mutex);
         ++state.requests;
+        if (timeout_s != 0) state.jobs_end = std::min(state.jobs_end, std::chrono::steady_clock::now() + std::chrono::seconds(timeout_s));
         if (std::exchange(state.is_requested, true)) return;
         if (timeout_s != 0) state.timeout_s = std::min(timeout_s, max_drain_timeout_s);
         state.is_by_command = true;
@@ -92,8 +94,17 @@ std::chrono::milliseconds worker_grace(std::chrono::milliseconds usual) {
     return drain_here().has_begun ? std::chrono::seconds(drain_here().timeout_s.load()) : usual;
 }
 
-std::chrono::milliseconds time_to_finish_jobs() {
-    return std::chrono::seconds(drain_here().is_by_command ? drain_here().timeout_s.load() : 0);
+bool may_finish_jobs() {
+    sigset_t pending;
+    sigpending(&pending);
+    const std::lock_guard lock(drain_here().mutex);
+    return drain_here().is_by_command && std::chrono::steady_clock::now() < drain_here().jobs_end && sigismember(&pending, SIGTERM) == 0 &&
+           sigismember(&pending, SIGINT) == 0;
+}
+
+bool is_drain_requested() {
+    const std::lock_guard lock(drain_here().mutex);
+    return drain_here().is_requested;
 }
 
 std::chrono::milliseconds worker_drain_limit() {

@@ -21,14 +21,16 @@ void begin_drain();
 void end_drain();
 /// Returns how long a worker that is asked to end now may take before it is killed.
 std::chrono::milliseconds worker_grace(std::chrono::milliseconds usual);
-/// Returns how long main peers may go on: the timeout of `peerd drain`, and no time after a signal, which announces a preemption.
-std::chrono::milliseconds time_to_finish_jobs();
+/// Returns true while main peers may go on: until the timeout of `peerd drain` if it has one, or a further signal. They get no time after a
+/// signal alone, which announces a preemption.
+bool may_finish_jobs();
+bool is_drain_requested();
 /// Returns the time limit that workers are told for a drain, which leaves them time to exit.
 std::chrono::milliseconds worker_drain_limit();
 /// These processes are killed because their time is up.
 void count_killed(std::size_t processes);
 
-/// A remote function that needs the deploy role. `timeout_s`: 0 for the daemon's own. Yields how many processes had to be killed, and
+/// A remote function that needs the deploy role. `timeout_s`: 0 to wait for the jobs. Yields how many processes had to be killed, and
 /// keeps the daemon in the mesh until the caller has read that.
 covey::stream<std::uint64_t> drain_daemon(covey::context& ctx, std::uint32_t timeout_s);
 

@@ -29,7 +29,6 @@ namespace {
 using steady = std::chrono::steady_clock;
 
 constexpr std::uint32_t peers_max = 1024;
-constexpr const char* loss_of_other_files = "other_files";  // a loss_kind: the host's files take the place of the user's
 
 job_part part_of_order(const job_order& order) {
     if (order.argv.empty() || order.job.empty() || order.count == 0 || order.count > peers_max + 1)  // with an attached main process
@@ -55,16 +54,14 @@ hosted_job::hosted_job(job_order order, const launch_options& launch)
       m_monitor(job_monitor::for_host(order.job, order.argv, order.environment, order.key, order.by)),
       m_has_main(launch.has_main),
       m_runs_ranks(launch.runs_ranks),
+      m_is_direct(launch.token == 0),
+      m_secrets(launch.secrets),
       m_stop_grace(launch.stop_grace),
       m_attachment(launch.attachment),
       m_folder(launch.folder) {
     m_pause.set_paused(false);
     for (std::uint32_t i = 0; i < order.count; ++i) m_running.push_back(order.first + i);
     m_plan = std::make_shared<process_plan>(make_plan(std::move(order), launch, m_pause));
-    constexpr std::string_view warning = "warning: ";
-    for (const std::string& each : m_folder ? m_folder->warnings() : std::vector<std::string>()) {
-        if (each.starts_with(warning)) m_losses.push_back({loss_of_other_files, each.substr(warning.size())});
-    }
 }
 
 job_part hosted_job::describe() const {
@@ -91,9 +88,9 @@ std::optional<happening> hosted_job::next() {
     return first;
 }
 
-data_losses hosted_job::losses() const {
+std::string hosted_job::stopped_processes() const {
     const std::lock_guard lock(m_mutex);
-    return m_losses;
+    return m_stopped_processes;
 }
 
 bool hosted_job::has_ended() const {
@@ -114,6 +111,22 @@ std::uint64_t hosted_job::log_end() const {
 }
 
 void hosted_job::add(happening what) {
+    const bool is_output = what.kind == happening::what::output || what.kind == happening::what::error_output;
+    if (m_secrets.empty() || (!is_output && what.kind != happening::what::ended)) return add_masked(std::move(what));
+    for (const happening::what stream : {happening::what::output, happening::what::error_output}) {
+        if (is_output && stream != what.kind) continue;
+        secret_mask& mask = m_masks.try_emplace({what.peer, stream}, m_secrets).first->second;
+        if (std::string text = is_output ? mask.pass(what.text) : mask.finish(); !text.empty())
+            add_masked({stream, what.peer, 0, std::move(text)});
+    }
+    if (!is_output) add_masked(std::move(what));
+}
+
+void hosted_job::add_own_line(std::uint32_t number, const std::string& line) {
+    add({happening::what::error_output, number, 0, (m_open_error_lines.erase(number) != 0 ? "\npeerd: " : "peerd: ") + line + "\n"});
+}
+
+void hosted_job::add_masked(happening what) {
     if (!m_filter) return add_filtered(std::move(what));
     for (happening& each : m_filter->filter(std::move(what))) add_filtered(std::move(each));
 }
@@ -389,9 +402,11 @@ void job_host::take(hosted_job& job, happening event) {
     }
     if (event.kind == what::exited) return;
     if (event.kind == what::orphaned) {
-        const std::string cause = "the program has ended while processes that it had started still ran (" + printable(event.text) +
-                                  "), so they were stopped and their results may be incomplete; let it wait for them, or end them";
-        return note_loss(job, number, {loss_kind::stopped_processes, cause});
+        if (job.m_is_direct)
+            job.add_own_line(number, "warning: processes that it had started still ran, and were stopped: " + printable(event.text));
+        const std::lock_guard lock(job.m_mutex);
+        job.m_stopped_processes = printable(event.text);
+        return;
     }
     if (event.kind == what::error_output && event.text.ends_with('\n')) job.m_open_error_lines.erase(number);
     if (event.kind == what::error_output && !event.text.ends_with('\n')) job.m_open_error_lines.insert(number);
@@ -400,7 +415,8 @@ void job_host::take(hosted_job& job, happening event) {
         end(job, true, true);
     }
     if (event.kind == what::rank_failed || (event.kind == what::ended && is_main)) end(job, false, true);
-    if (event.kind == what::ended) name_discarded_files(job, number);
+    if (event.kind == what::ended && is_main) job.m_has_main_succeeded = event.status == 0;
+    if (event.kind == what::ended && job.m_is_direct) set_aside_results(job, number);
     if (event.kind == what::ended && job.m_is_evicted && job.m_runs_ranks)
         event = {what::ended, number, happening::lost_status, "its peerd has shut down"};
     if (event.kind == what::ended && is_main && job.m_is_abandoned)
@@ -411,26 +427,13 @@ void job_host::take(hosted_job& job, happening event) {
     if (kind == what::ended) std::erase(job.m_running, number);
 }
 
-/// The log ends with the main peer. A replica's folder may be used again.
-void job_host::name_discarded_files(hosted_job& job, std::uint32_t ended) {
-    const auto is_left = [ended](std::uint32_t number) { return number != ended; };
-    const bool is_last = job.m_has_main ? ended == 0 : std::ranges::none_of(job.describe().here, is_left);
-    const std::string names = is_last ? job.m_folder->name_discarded_files(!job.id().starts_with("app:")) : "";
-    if (names.empty()) return;
-    const std::string text =
-        "the working directory is discarded, with " + names + "; `peerd submit` keeps files with --output PATH or --volume";
-    note_loss(job, ended, {loss_kind::discarded_files, text});
-}
-
-/// Every task of an array may have one, so only the first batch also logs it.
-void job_host::note_loss(hosted_job& job, std::uint32_t number, data_loss loss) {
-    const std::string line = "peerd: warning: " + loss.cause + "\n";
-    {
-        const std::lock_guard lock(job.m_mutex);
-        job.m_losses.push_back(std::move(loss));
-    }
-    if (job.id().find('+') != std::string::npos && !job.id().ends_with("+1")) return;
-    job.add({happening::what::error_output, number, 0, (job.m_open_error_lines.erase(number) != 0 ? "\n" : "") + line});
+/// Such a job has no volumes, so its files stay on this host.
+void job_host::set_aside_results(hosted_job& job, std::uint32_t ended) try {
+    if (std::ranges::any_of(job.describe().here, [ended](std::uint32_t number) { return number != ended; })) return;
+    if (const std::string folder = job.m_folder->set_aside_results(); !folder.empty())
+        job.add_own_line(ended, "what was written in the working directory stays on this host for a week, in " + folder);
+} catch (const std::runtime_error& e) {
+    job.add_own_line(ended, std::string("cannot keep what was written in the working directory: ") + e.what());
 }
 
 void job_host::finish(hosted_job& job) {

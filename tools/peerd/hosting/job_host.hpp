@@ -1,10 +1,10 @@
 // The processes that a machine runs for jobs of others.
 #pragma once
 
-#include <peerd/common/losses.hpp>
 #include <peerd/hosting/deploy.hpp>
 #include <peerd/hosting/job_roots.hpp>
 #include <peerd/hosting/launch_options.hpp>
+#include <peerd/hosting/secret_mask.hpp>
 #include <peerd/launch/job_monitor.hpp>
 #include <peerd/launch/job_processes.hpp>
 
@@ -15,6 +15,7 @@
 #include <cstddef>
 #include <cstdint>
 #include <deque>
+#include <map>
 #include <memory>
 #include <mutex>
 #include <optional>
@@ -66,6 +67,7 @@ public:
     /// Both are for the time before job_host::start.
     program& base_program() noexcept { return m_plan->base; }
     void set_filter(std::shared_ptr<event_filter> filter) noexcept { m_filter = std::move(filter); }
+    const std::shared_ptr<event_filter>& filter() const noexcept { return m_filter; }
 
     const std::string& id() const noexcept { return m_part.job; }
     /// May be null.
@@ -78,13 +80,14 @@ public:
     job_roots roots() const;
     /// Returns true if all processes have exited with 0 before they were asked to end.
     bool has_succeeded() const noexcept { return m_has_succeeded; }
+    bool has_main_succeeded() const noexcept { return m_has_main_succeeded; }
 
     /// Returns true if a process could not be started because of this machine.
     bool has_host_fault() const noexcept { return m_has_host_fault; }
     /// Returns true if peer 0, or a child of it that has made it fail, was killed for memory.
     bool has_main_lacked_memory() const noexcept { return m_has_main_lacked_memory; }
-    /// Returns what was lost when the processes ended: files of their private folder, and the work of their descendants.
-    data_losses losses() const;
+    /// Returns the names of the processes that were stopped because their program had succeeded, or an empty text.
+    std::string stopped_processes() const;
 
     /// What happened next, once; nothing: wait for `changed`. It is set when there is more, or the job has ended here.
     std::optional<happening> next();
@@ -107,6 +110,8 @@ private:
 
     static std::size_t bytes_of(const happening& what) noexcept { return sizeof what + what.text.size(); }
     void add(happening what);
+    void add_masked(happening what);
+    void add_own_line(std::uint32_t number, const std::string& line);
     void add_filtered(happening what);
     void cut_log();
     /// For the host's thread.
@@ -116,12 +121,15 @@ private:
     const job_part m_part;
     const std::shared_ptr<job_monitor> m_monitor;
     const bool m_has_main, m_runs_ranks;
+    const bool m_is_direct;  // of `peerd run`, outside the queue
+    const std::vector<std::string> m_secrets;
     const std::chrono::milliseconds m_stop_grace;
     const std::shared_ptr<job_attachment> m_attachment;
     const std::chrono::steady_clock::time_point m_attach_by = std::chrono::steady_clock::now() + job_attachment::timeout;
     covey::event m_changed;
     std::atomic<int> m_main_pid{0};
-    std::atomic<bool> m_has_succeeded{false}, m_has_host_fault{false}, m_has_main_lacked_memory{false}, m_is_abandoned{false};
+    std::atomic<bool> m_has_succeeded{false}, m_has_main_succeeded{false}, m_has_host_fault{false}, m_has_main_lacked_memory{false},
+        m_is_abandoned{false};
     std::atomic<bool> m_is_starting{true};  // a process may be missing from m_published
 
     mutable std::mutex m_mutex;  // guards what follows
@@ -133,7 +141,7 @@ private:
     std::uint64_t m_log_first = 0;  // its number
     std::vector<std::uint32_t> m_running;
     std::vector<running_process> m_published;
-    data_losses m_losses;
+    std::string m_stopped_processes;
     bool m_has_ended = false;
     wish m_wish = wish::go_on;
     std::set<int> m_signals;  // to be passed on
@@ -148,6 +156,7 @@ private:
     std::optional<job_processes> m_processes;
     std::shared_ptr<event_filter> m_filter;  // may be null
     std::set<std::uint32_t> m_open_error_lines;
+    std::map<std::pair<std::uint32_t, happening::what>, secret_mask> m_masks;
     bool m_is_evicted = false;  // it ends because the daemon does
     wish m_done = wish::go_on;
     job_state m_applied_state = job_state::running;
@@ -206,8 +215,7 @@ private:
     static void apply_state(hosted_job& job);
     static void heed_wish(hosted_job& job);
     void take(hosted_job& job, happening event);
-    static void name_discarded_files(hosted_job& job, std::uint32_t ended);
-    static void note_loss(hosted_job& job, std::uint32_t number, data_loss loss);
+    static void set_aside_results(hosted_job& job, std::uint32_t ended);
     static void finish(hosted_job& job);
     /// Kills the process that is furthest above its reservation.
     static void free_memory(const std::vector<std::shared_ptr<hosted_job>>& all);

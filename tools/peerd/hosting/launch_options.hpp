@@ -38,6 +38,8 @@ struct launch_options {
     bool is_standalone = false;
     /// They replace those of the order. The last change of a variable counts.
     std::vector<std::string> variables;
+    /// The values that are masked in their output.
+    std::vector<std::string> secrets;
     /// As in process_plan.
     std::optional<std::vector<std::string>> assigned_gpus, free_gpus;
     /// Has the program.

@@ -75,6 +75,7 @@ struct job_attempt {
     std::shared_ptr<task_batch> batch;  ///< may be null
     std::chrono::milliseconds time_limit_end = std::chrono::milliseconds::max();
     bool has_timed_out = false;
+    std::string journal;                             ///< where one would be that no other daemon sees; may be empty
     std::string stopped_by, last_errors, last_line;  ///< of a replica
 
     // Only the attempt's own task uses these, without the mutex.

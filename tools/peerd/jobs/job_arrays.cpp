@@ -86,6 +86,8 @@ void begin_array(job_spec& spec, const job_record* earlier) {
     fresh.tasks = fresh.waiting_tasks = tasks.text();
     fresh.lines = own.lines;
     fresh.parallel = own.parallel;
+    fresh.max_failures = own.max_failures;
+    fresh.repeats_tasks = earlier != nullptr;
     fresh.after_each = own.after_each;
     fresh.total = tasks.size();
     fresh.succeeded = fresh.failed = fresh.running = 0;
@@ -152,6 +154,8 @@ job_record make_batch(job_record& array) {
     batch.spec.max_requeues = 1;
     batch.spec.settings.array.lines = kept.lines;
     batch.spec.settings.array.all_tasks = kept.total;
+    batch.spec.settings.array.max_failures = kept.max_failures;
+    batch.spec.settings.array.repeats_tasks = kept.repeats_tasks || !kept.retries.empty() || kept.lost_at_ms;
     batch.spec.settings.array.batch = waiting.take(size).text();
     batch.spec.settings.progress = {};
     batch.spec.settings.history.usage.reset();
@@ -194,7 +198,7 @@ void end_batch(job_record& array, const job_record& batch, const std::optional<s
     own.failed_tasks = failed.text();
     own.failed = failed.size();
     add_batch_usage(array, batch, wall_ms);
-    if (failed.range_count() > max_failed_ranges)
+    if (failed.range_count() > max_failed_ranges || (!waiting.empty() && own.max_failures && own.failed >= own.max_failures))
         abort_array(array, "too many tasks have failed; the first was " + progress.first_failure.value_or(""), 1);
     if (exit_codes) {
         progress.refusals.reset();

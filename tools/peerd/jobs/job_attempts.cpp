@@ -58,6 +58,14 @@ void attach_client(const job_spec& spec, job_order& order, launch_options& launc
 
 std::chrono::milliseconds as_limit(std::uint64_t seconds) { return std::chrono::seconds(std::min<std::uint64_t>(seconds, UINT32_MAX)); }
 
+/// For a main process that has ended. Returns why the others have not started, or an empty text.
+std::string unstarted_peers(const job_attempt& each) {
+    const job_spec& spec = each.assignment.spec;
+    if (spec.peers == 1 || each.has_listened || has_attached_main(spec)) return "";
+    return "the program has ended without listening as a covey peer, so only 1 of its " + std::to_string(spec.peers) +
+           " processes has run; --ranks and --array start copies of any program";
+}
+
 std::string own_log_line(const std::string& text) { return "peerd: " + covey::net::printable(text, attempt_reason_bytes_max) + "\n"; }
 
 std::string crash_line(const std::string& encoded) {
@@ -140,6 +148,7 @@ void job_runner::write_to_log(attempt& each, happening& what) const {
             log.append({now, 0, true, own_log_line(line)});
         }
     }
+    if (what.kind == happening::what::output && what.status == task_batch::first_output) log.begin_task(what.peer);
     if (what.kind == happening::what::output || what.kind == happening::what::error_output)
         return log.append({now, what.peer, what.kind == happening::what::error_output, std::move(what.text)});
     if (what.kind == happening::what::rank_failed) {
@@ -155,12 +164,8 @@ void job_runner::write_to_log(attempt& each, happening& what) const {
     const bool has_lacked_memory = what.kind == happening::what::ended && each.processes->has_main_lacked_memory();
     if (has_lacked_memory && what.peer == 0 && !each.policy.is_replica)
         log.append({now, 0, true, own_log_line("this process ended with " + what.text)});
-    const std::uint32_t peers = each.assignment.spec.peers;
-    if (what.kind == happening::what::ended && what.peer == 0 && peers > 1 && !each.has_listened &&
-        !has_attached_main(each.assignment.spec) && !WIFSIGNALED(what.status))
-        log.append({now, 0, true,
-                    own_log_line("warning: the program has ended without listening as a covey peer, so only 1 of its " +
-                                 std::to_string(peers) + " processes has run; --ranks and --array start copies of any program")});
+    if (what.kind == happening::what::ended && what.peer == 0 && !WIFSIGNALED(what.status) && !unstarted_peers(each).empty())
+        log.append({now, 0, true, own_log_line(unstarted_peers(each))});
     if (what.kind == happening::what::ended && what.peer == 0) log.finish(what.status != 0);
     if (what.kind == happening::what::failed) log.finish(false);
 }
@@ -189,13 +194,10 @@ covey::task<void> job_runner::add_to_log(attempt& each, std::string line) {
 
 /// Ends the log, makes it durable here and on another daemon, and then lets the outcome be reported.
 covey::task<void> job_runner::save_log(attempt& each) {
-    data_losses losses = each.processes ? each.processes->losses() : data_losses();
     const auto sync = [&]() -> std::optional<std::uint64_t> {
         const std::lock_guard lock(each.log->mutex);
         if (!is_batch_id(each.report.id))
             each.log->writer.finish(each.policy.runs_ranks && each.processes && !each.processes->has_succeeded());
-        if (const char* const cause = each.log->writer.take_drop_cause())
-            losses.push_back({loss_kind::dropped_output, "its log on " + m_setup.identity.name + " is incomplete: " + cause});
         return each.log->writer.sync();
     };
     const std::string id = array_of_batch(each.report.id);
@@ -204,7 +206,6 @@ covey::task<void> job_runner::save_log(attempt& each) {
             const auto alone = co_await each.log->saving.lock();
             const std::optional<std::uint64_t> first = co_await covey::blocking(sync);
             if (first && each.policy.is_scheduled) co_await m_setup.copy_log(id, *first);
-            co_await m_setup.add_losses(id, losses);
         }
     } catch (const std::exception&) {
         // The job does not depend on its log.
@@ -223,6 +224,7 @@ covey::task<void> job_runner::prepare_batch(attempt& each, hosted_job& processes
         const std::optional<std::string>& lines = spec.settings.array.lines;
         batch = std::make_shared<task_batch>(spec, each.assignment.token, lines ? require_blob(m_host.programs(), *lines) : "");
         if (batch->size() > 1) stamp_task_folder(folder, spec.settings);
+        batch->prepare_outputs(processes.base_program(), folder);
         is_quiet = log_of(each).has_batch.exchange(true);
     };
     co_await covey::blocking(read);
@@ -246,6 +248,7 @@ covey::task<void> job_runner::launch(attempt& each) {
     options.has_main = each.has_main() && !options.runs_ranks;
     options.limits = {spec.needs.cpus, spec.needs.memory_mib};
     options.token = each.assignment.token;
+    options.layout.starts_in_own_folder = !spec.settings.outputs.empty();
     if (spec.settings.stop_grace_s) options.stop_grace = as_limit(*spec.settings.stop_grace_s);
     if (each.policy.is_scheduled) grant_resources(options, spec.needs, each.assignment.share);
     if (spec.settings.replica.home || spec.settings.replica.gateway) share_all_gpus(options, m_setup.identity.gpus);
@@ -268,6 +271,11 @@ covey::task<void> job_runner::launch(attempt& each) {
     const std::lock_guard lock(m_mutex);
     if (steady_ms() >= m_lease_end) expire();
     if (each.is_over()) co_return;
+    if (m_setup.identity.storage.empty() && each.has_main() && !each.batch && !each.policy.is_replica) {
+        const std::optional<std::string>& instance = spec.settings.history.instance;
+        each.journal = value_in(options.variables, "COVEY_JOB_STORAGE").value_or(m_setup.storage) + "/jobs/" + without_owner(spec.id) +
+                       (instance ? "@" + *instance : "");
+    }
     if (needs_key) each.report.key = order.key;
     if (!each.batch) std::fputs(line.c_str(), stderr);
     if (spec.settings.time_limit_s && each.policy.is_essential) each.time_limit_end = steady_ms() + as_limit(*spec.settings.time_limit_s);
@@ -353,7 +361,8 @@ void job_runner::log_for_companion(attempt& each) const {
 
 covey::task<void> job_runner::finish_companion(attempt& each) {
     m_host.end(*each.processes, true, true);  // they have ended, unless following them has failed
-    const std::string failure = co_await each.companion->finish();
+    std::string failure = co_await each.companion->finish();
+    if (failure.empty() && each.main_end && each.main_end->status == 0 && !each.policy.is_replica) failure = unstarted_peers(each);
     if (each.policy.runs_ranks && !failure.empty()) {
         const std::lock_guard lock(m_mutex);
         note_rank_failure(each, 1, "on " + m_setup.identity.name + ": " + failure, INT64_MAX - 1);

@@ -213,7 +213,7 @@ job_record follow_job(observer& looking, const mesh_options& mesh, const std::st
                       const std::function<bool(const job_record*)>& is_enough) {
     job_record job = job_waiter(looking, mesh, id, &log).wait(is_enough);
     log.finish(job);
-    log.require_whole(job);
+    if (job.phase == job_phase::succeeded) log.require_whole(job);
     return job;
 }
 
@@ -221,13 +221,20 @@ void print_end_of_job(const job_record& job) {
     if (job.phase == job_phase::succeeded) return;
     const std::string how = job.phase == job_phase::stopped ? job.reason : phase_name(job.phase) + (": " + job.reason);
     std::fprintf(stderr, "peerd: job %s %s\n", job.spec.id.c_str(), printable(how).c_str());
+    print_sent_files(job);
+}
+
+void print_sent_files(const job_record& job) {
+    const std::optional<std::string>& sent = job.spec.settings.sent_files;
+    if (job.phase != job_phase::failed || job.started_ms == 0 || !sent) return;
+    std::fprintf(stderr, "peerd: its folder had %s; --working-dir . sends the rest of yours\n",
+                 sent->empty() ? "no files" : ("only " + printable(*sent)).c_str());
 }
 
 void print_job_log(observer& looking, const job_record& job, bool json, const log_options& options) {
     log_follower log(json, options);
     log.poll(looking, job, state_daemons(looking), true);
     log.finish(job);
-    log.report_removed_log(job);
     log.require_whole(job);
 }
 

@@ -50,7 +50,7 @@ struct log_options {
     const std::atomic<bool>* gives_up = nullptr;       ///< once it is set, a wait throws std::runtime_error
     std::function<void(const std::string&)> reader{};  ///< gets whole lines, which are then not printed
     std::uint64_t hold = 0;                            ///< the number of the reader's log_hold, if it has one
-    bool must_be_whole = false;                        ///< a wait throws if the job succeeds, but some output was removed unread
+    bool accepts_all_starts = false;                   ///< otherwise output that a restart has repeated in a pipe or file is a failure
     bool is_exact = false;                             ///< standard output is not cut into lines, and no part of it may be missing
 };
 
@@ -81,7 +81,9 @@ job_record wait_for_job(observer& looking, const mesh_options& mesh, const std::
                         const std::function<bool(const job_record*)>& is_enough = {});
 /// Says on standard error why a job has not succeeded, if it has not.
 void print_end_of_job(const job_record& job);
-/// Prints the job's output so far.
+/// Says there which files a job has had, if it has failed without a --working-dir.
+void print_sent_files(const job_record& job);
+/// Prints the job's output so far. Throws if some of it was removed, unless the options have a `tail` or a `reader`.
 void print_job_log(observer& looking, const job_record& job, bool json, const log_options& options);
 
 }  // namespace peerd

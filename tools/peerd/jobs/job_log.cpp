@@ -156,12 +156,7 @@ void job_log_writer::start_segment() {
     std::error_code ignored;
     std::filesystem::create_directories(m_directory, ignored);
     const std::size_t jobs = std::clamp<std::uint64_t>(m_start.tasks, 1, 128);
-    const auto count_own = [this] {
-        return std::ranges::count_if(log_segments(m_directory), [this](std::uint64_t each) { return each >= m_start.min_segment; });
-    };
-    const std::ptrdiff_t before = count_own();
     trim_log(m_directory, std::max(log_segments_max, 8 * jobs) - 1, closed_log_bytes_max * jobs);
-    if (count_own() < before) m_drop_cause = "a daemon keeps only the start, the first failure and the last 8 MiB";
     const std::vector<std::uint64_t> segments = log_segments(m_directory);
     const std::uint64_t last = segments.empty() ? 0 : segments.back();
     const bool is_first = segments.empty() || last < m_start.min_segment;
@@ -190,7 +185,6 @@ void job_log_writer::write(const std::string& bytes) {
     m_first_unsynced = m_first_unsynced.value_or(m_segment);
     m_has_lost = !has_room_for_log(m_directory, all.size()) ||
                  !covey::util::write_all(m_file.get(), covey::as_bytes_view(all), static_cast<std::int64_t>(m_bytes));
-    if (m_has_lost) m_drop_cause = "the daemon could not write to its disk";
     if (!m_has_lost) {
         m_bytes += all.size();
         m_top.clear();
@@ -209,6 +203,8 @@ void job_log_writer::append(const log_piece& piece) {
         m_open_lines.emplace(piece.peer, piece.is_error);
     }
 }
+
+void job_log_writer::begin_task(std::uint32_t task) { write(encode_mark(log_mark::task_output, task)); }
 
 void job_log_writer::end_lines(std::uint32_t peer, std::int64_t time_ms) {
     for (const bool is_error : {false, true}) {

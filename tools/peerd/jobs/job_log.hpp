@@ -29,6 +29,7 @@ enum class log_mark : std::uint32_t {
     open_line,           ///< after `follows` or `lost`: peer `time_ms` is within a line of stream `is_error`
     added_newline,       ///< the program has not written the next piece, which ends a line
     filtered,            ///< only in pages: the pieces of other tasks were left out
+    task_output,         ///< a run of the task `time_ms` begins to write to its standard output
 };
 
 /// A job's segments are numbered from job_history::first_log_segment, so those of an earlier job with its ID are lower. Segments below
@@ -68,6 +69,8 @@ public:
     ~job_log_writer();
 
     void append(const log_piece& piece);
+    /// Call it before the first standard output of a run of that task.
+    void begin_task(std::uint32_t task);
     /// Ends the unfinished lines of a process that has ended.
     void end_lines(std::uint32_t peer, std::int64_t time_ms);
     /// Marks the end of the start. The last output of the first start that has failed is never removed from the log.
@@ -76,8 +79,6 @@ public:
     std::optional<std::uint64_t> sync();
     /// Returns true if further output could soon remove something from that segment on.
     bool is_far_ahead_of(std::uint64_t segment) const noexcept;
-    /// Returns why output was dropped since the last call, or null.
-    const char* take_drop_cause() noexcept { return std::exchange(m_drop_cause, nullptr); }
 
 private:
     void start_segment();
@@ -92,7 +93,6 @@ private:
     std::string m_top;                                      // of the segment, until it is written
     std::set<std::pair<std::uint32_t, bool>> m_open_lines;  // by peer and stream
     std::optional<std::uint64_t> m_first_unsynced;
-    const char* m_drop_cause = nullptr;
     bool m_has_begun = false;
     bool m_has_lost = false;
     bool m_is_finished = false;

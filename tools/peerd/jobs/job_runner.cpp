@@ -12,6 +12,8 @@
 #include <algorithm>
 #include <cstdio>
 
+#include <unistd.h>
+
 namespace peerd {
 
 namespace {
@@ -191,6 +193,7 @@ void job_runner::settle(attempt& each, attempt_outcome state, int exit_code, std
         exit_code = timed_out_exit_code;
         reason = time_limit_reason(each.assignment.spec);
     }
+    check_journal(each);
     if (each.batch) each.report.key = encode_task_results(each.batch->exit_codes());
     each.report.state = m_is_closing ? attempt_outcome::lost : state;
     each.report.exit_code = exit_code;
@@ -227,6 +230,17 @@ void job_runner::settle_failed_start(attempt& each, int exit_code, std::string r
 void job_runner::check_lease() {
     const std::lock_guard lock(m_mutex);
     if (steady_ms() >= m_lease_end) expire();
+}
+
+void job_runner::check_journal(attempt& each) const {
+    if (each.journal.empty() || each.report.has_journal || access(each.journal.c_str(), F_OK) != 0) return;
+    each.report.has_journal = true;
+    m_setup.on_change();
+}
+
+void job_runner::check_journals() {
+    const std::lock_guard lock(m_mutex);
+    for (const auto& each : m_attempts) check_journal(*each);
 }
 
 void job_runner::enforce_time_limits() {

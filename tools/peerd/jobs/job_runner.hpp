@@ -40,7 +40,6 @@ public:
         /// Copies a job's log, from that segment on, to another daemon.
         std::function<covey::task<void>(const std::string& id, std::uint64_t first)> copy_log;
         std::vector<std::string> directories;  ///< in which the daemon must be able to write
-        std::function<covey::task<void>(const std::string& id, const data_losses& losses)> add_losses;
     };
 
     job_runner(job_host& host, covey::scope& tasks, setup how) : m_host(host), m_tasks(tasks), m_setup(std::move(how)) {}
@@ -51,6 +50,8 @@ public:
     void apply(const std::vector<job_assignment>& assigned, std::chrono::milliseconds sent);
     /// Kills all processes if the lease has expired.
     void check_lease();
+    /// Reports the jobs that have begun a journal in the default storage. Call it several times a second.
+    void check_journals();
     /// Looks for faults of the disks. Call it periodically.
     covey::task<void> check_disks();
     /// Returns why this daemon takes no jobs, or an empty text.
@@ -77,6 +78,7 @@ private:
 
     void end(attempt& each, bool now);
     void expire();
+    void check_journal(attempt& each) const;
     void enforce_time_limits();
     /// Returns all loans together.
     host_loan lent() const;

@@ -159,6 +159,7 @@ std::vector<job_assignment> job_scheduler::assignments(daemon_id daemon, const r
         if (job.phase != job_phase::running) continue;
         for (const job_share& share : job.shares) {
             if (share.daemon != daemon) continue;
+            if (share.first == 0) m_untold.erase(job.spec.id);
             all.push_back({job.spec, job.token, share, who_stops(job), main_address(job), {}});
             all.back().spec.needs = needs_of_share(job.spec, share);
             if (may_grow(job.spec)) all.back().spec.settings.progress.growth_types = growth_types(job);
@@ -264,12 +265,19 @@ void job_scheduler::follow(job_record& job, time now, std::int64_t wall_ms) cons
         if (!job.stopped_by.empty()) finish_stopped_job(job, wall_ms);
         return;
     }
+    const attempt_report* const main = attempt_on(job.shares[0].daemon, job);
+    if (main != nullptr && main->has_journal) job.spec.settings.history.journal_daemon = job.shares[0].daemon;
+    const auto untold = m_untold.find(job.spec.id);
+    if (untold != m_untold.end() && untold->second == job.token && main == nullptr && !why_lost(job, job.shares[0], now).empty()) {
+        job.phase = job_phase::queued;
+        job.spec.peers = rank_range_of(job.spec).min;
+        return;
+    }
     if (has_ranks(job.spec)) {
         follow_ranks(job, now, wall_ms);
         if (job.phase == job_phase::queued) job.spec.peers = rank_range_of(job.spec).min;
         return;
     }
-    const attempt_report* const main = attempt_on(job.shares[0].daemon, job);
     if (main != nullptr && main->state == attempt_report::outcome::exited) return on_main_exit(job, main->exit_code, main->reason, wall_ms);
     if (follow_refusals(job, wall_ms)) return;
     for (const job_share& share : job.shares) {
@@ -391,6 +399,7 @@ void job_scheduler::follow_awaited(std::vector<job_record>& jobs, std::int64_t w
 job_scheduler::decision job_scheduler::plan(const record_map& active, time now, std::int64_t wall_ms) const {
     std::vector<job_record> jobs = decode_jobs(active);
     jobs.reserve(jobs.size() + max_new_batches);
+    std::erase_if(m_untold, [&active](const auto& each) { return !active.contains(active_jobs_prefix + each.first); });
     std::set<std::string> expired;
     for (const auto& [key, renewal] : m_renewals) {
         if (now - renewal.second > volume_hold_lease) expired.insert(key);

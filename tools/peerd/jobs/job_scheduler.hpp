@@ -28,6 +28,7 @@ struct attempt_report {
     std::string reason;
     std::string main_address;  ///< these two are for the daemons of the workers, and are never stored
     std::string key;
+    bool has_journal = false;  ///< in the default storage of its daemon
 
     /// With `lost`: a fault of the machine kept the job from starting.
     static constexpr std::int32_t refused_exit_code = -1;
@@ -179,6 +180,8 @@ private:
     std::map<daemon_id, host> m_hosts;
     quota_table m_quotas;
     ended_jobs m_ended;
+    /// The tokens of the starts of this term that their first daemon has not been told of, by id. Those cannot have begun.
+    mutable std::map<std::string, std::uint64_t> m_untold;
     record_map m_attachments;
     std::map<std::string, std::pair<std::uint64_t, time>> m_renewals;  // of each hold, and since when it has that number
     autoscaler_wishes m_wishes;

@@ -140,6 +140,13 @@ void job_scheduler::hold_back_others(const job_record& job, bool is_held_by_quot
 std::vector<job_share> job_scheduler::place(job_record& job, placement_round& round) const {
     job_spec& spec = job.spec;
     const bool was_refused = expire_refusals(spec.settings.progress, round.wall_ms);
+    const setting journal = spec.settings.history.storage ? setting() : spec.settings.history.journal_daemon;
+    if (journal && std::ranges::none_of(round.idle, [&journal](const host_capacity& each) { return each.host->daemon == *journal; })) {
+        round.volumes.withdraw(job);
+        job.reason = make_reason(reason_kind::held, "until daemon " + daemons_used_by(job)[std::to_string(*journal)] +
+                                                        " takes jobs, which has its journal; if that is lost for good, use another --id");
+        return {};
+    }
     const quota limits = quota_of(m_quotas, spec);
     std::uint64_t allowed = limits.room_for(spec.needs, round.queue.held_by_owner(spec));
     const job_record* ahead = allowed < spec.peers ? nullptr : round.earlier->limit_quota(spec, allowed);
@@ -172,6 +179,7 @@ std::vector<job_share> job_scheduler::place(job_record& job, placement_round& ro
     std::vector<job_share> shares = place_writer(open, job);
     const bool is_small = !shares.empty() && count_peers(shares) < rank_range_of(spec).max;
     spec.settings.ranks = ranks;
+    if (journal && !shares.empty() && shares[0].daemon != *journal) shares.clear();
     if (shares.empty() && was_refused && kind_of_reason(job) == reason_kind::cannot_start) return {};
     if (is_small && round.now - m_since < first_reports_time) shares.clear();  // more daemons may be about to report
     if (!shares.empty()) return shares;
@@ -229,6 +237,7 @@ void job_scheduler::start(job_record& job, std::vector<job_share> shares, placem
     // The clock keeps tokens growing when an id is used again after its record is gone.
     job.token = std::max({job.token + 1, static_cast<std::uint64_t>(std::max<std::int64_t>(round.wall_ms, 0)), round.volumes.min_token()});
     job.started_ms = round.wall_ms;
+    if (!is_replica_id(job.spec.id) && job.spec.settings.volumes.empty()) m_untold[job.spec.id] = job.token;
     job.reason.clear();
     job.spec.settings.progress.withdrawn.reset();
     job.spec.settings.progress.failed_workers.reset();

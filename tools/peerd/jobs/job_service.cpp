@@ -34,8 +34,6 @@ void inherit_job_history(job_record& job, const job_record& ended) {
     job.token = ended.token;
     job.shares = ended.shares;
     job.spec.settings.history = ended.spec.settings.history;
-    // The tasks that have succeeded do not run again, so what they have lost stays lost.
-    if (ended.spec.settings.array.succeeded > 0U) job.spec.settings.progress.losses = ended.spec.settings.progress.losses;
 }
 
 /// A job's record under either prefix.
@@ -230,33 +228,6 @@ covey::task<std::optional<job_record>> job_service::stop(std::string id, std::st
     throw_failure(failure_code::conflict, "job " + id + " keeps changing", "try again");
 }
 
-covey::task<void> job_service::add_losses(std::string id, data_losses losses) {
-    constexpr std::size_t max_cause_bytes = 1000;
-    if (losses.empty() || is_replica_id(id)) co_return;
-    id = array_of_batch(id);
-    std::string obstacle = "it keeps changing";
-    try {
-        for (int attempt = 0; attempt < record_attempts_max; ++attempt) {
-            stored_job found = co_await read_job(records(), id);
-            if (!found.job || found.job->has_ended()) co_return;
-            std::map<std::string, std::string>& known = found.job->spec.settings.progress.losses;
-            const std::size_t before = known.size();
-            for (const data_loss& each : losses) {
-                const auto is_alike = [&each](const auto& other) { return other.second == each.kind; };
-                if (std::ranges::count_if(known, is_alike) < max_losses_of_kind) known[printable(each.cause, max_cause_bytes)] = each.kind;
-            }
-            if (known.size() == before) co_return;
-            const std::string key = active_jobs_prefix + id;
-            const std::optional<std::string> value = encode_job(*found.job);
-            const bool is_written = co_await records().put(key, found.version, value);
-            if (is_written) co_return;
-        }
-    } catch (const std::exception& e) {
-        obstacle = e.what();
-    }
-    std::fprintf(stderr, "job %s: only its log says what it has lost, and not its record: %s\n", id.c_str(), obstacle.c_str());
-}
-
 covey::task<void> check_submission(covey::context& ctx, job_spec spec) {
     spec = adopt_spec(require_submitter(ctx), std::move(spec));
     check_job_spec(spec);
@@ -288,6 +259,27 @@ covey::task<std::optional<job_record>> stop_job(covey::context& ctx, std::string
     if (job) audit(who, "job stop", id);
     if (job) job = show_job(who, std::move(*job));
     co_return job;
+}
+
+covey::task<bool> forget_job(covey::context& ctx, std::string id) {
+    const caller who = require_submitter(ctx);
+    auto& service = state_service<job_service>();
+    id = who.own(id);
+    const stored_job found = co_await read_job(service.records(), id);
+    if (is_replica_id(id) || (found.job && !found.job->has_ended()))
+        throw_failure(failure_code::conflict, "job " + who.shown(id) + " has not ended", "stop it first");
+    if (found.job) {
+        record_changes removal;
+        removal[ended_jobs_prefix + id] = std::nullopt;
+        co_await overwrite_records(service.records(), removal);
+        audit(who, "job forget", id);
+    }
+    const auto remove_logs = [&] {
+        for (const std::string& root : {log_directory(service.options()), kept_log_directory(service.options())})
+            remove_tree((root + "/").append(id));
+    };
+    co_await covey::blocking(remove_logs);
+    co_return found.job.has_value();
 }
 
 covey::task<std::vector<job_record>> list_jobs(covey::context& ctx, bool with_ended) {
@@ -375,6 +367,7 @@ template struct covey::expose<peerd::submit_job>;
 template struct covey::expose<peerd::check_submission>;
 template struct covey::expose<peerd::find_job>;
 template struct covey::expose<peerd::stop_job>;
+template struct covey::expose<peerd::forget_job>;
 template struct covey::expose<peerd::list_jobs>;
 template struct covey::expose<peerd::follow_job_log>;
 template struct covey::expose<peerd::hold_job_log>;

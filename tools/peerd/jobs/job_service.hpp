@@ -1,7 +1,6 @@
 // Jobs that the daemons own: the operations on their records, and the remote functions for clients.
 #pragma once
 
-#include <peerd/common/losses.hpp>
 #include <peerd/common/options.hpp>
 #include <peerd/common/services.hpp>
 #include <peerd/hosting/deploy.hpp>
@@ -43,8 +42,6 @@ public:
     covey::task<std::optional<job_record>> stop(std::string id, std::string by);
     /// Throws if the queue would not take the job.
     covey::task<void> check_admission(const job_spec& spec);
-    /// Adds to the outcome of a job that has not ended, or to that of a batch's array. It reports failures on standard error.
-    covey::task<void> add_losses(std::string id, data_losses losses);
 
 private:
     const state_options m_options;
@@ -62,6 +59,7 @@ inline constexpr const char* no_storage = "/dev/null/needs-peerd-up--storage";
 /// As `storage_of`, but empty for the default.
 inline std::string given_storage(const state_options& options) { return options.storage.empty() ? "" : storage_of(options); }
 inline std::string log_directory(const state_options& options) { return options.directory + "/logs"; }
+inline std::string kept_log_directory(const state_options& options) { return options.directory + "/kept-logs"; }
 
 /// For remote functions: returns a service that only daemons with --state-dir have. Throws covey::errc::unreachable on others.
 template <class Service>
@@ -105,6 +103,8 @@ covey::task<submission> submit_job(covey::context& ctx, job_spec spec, bool resu
 covey::task<void> check_submission(covey::context& ctx, job_spec spec);
 covey::task<std::optional<job_record>> find_job(covey::context& ctx, std::string id);
 covey::task<std::optional<job_record>> stop_job(covey::context& ctx, std::string id, std::string by);
+/// Removes the record of an ended job, and this daemon's logs of it. Returns true if there was a record.
+covey::task<bool> forget_job(covey::context& ctx, std::string id);
 /// Returns a page of the log, with the output of only one task unless `task` is nothing. `hold`: that of the reader, which then advances, or 0.
 covey::task<log_page> follow_job_log(covey::context& ctx, std::string id, log_cursor from, std::optional<std::uint32_t> task,
                                      std::uint64_t hold);

@@ -30,9 +30,16 @@ void for_each_setting(Settings& all, const Visitor& visit) {
     visit("after-any", all.after_any);
     visit("ancestors", all.ancestors);
     visit("attachment", all.attachment);
+    visit("helpers", all.has_helpers);
+    visit("source/", all.sources);
+    visit("contents", all.contents);
+    visit("sent-files", all.sent_files);
+    visit("schedule/paused", all.is_paused);
     visit("array/tasks", all.array.tasks);
     visit("array/lines", all.array.lines);
     visit("array/parallel", all.array.parallel);
+    visit("array/max-failures", all.array.max_failures);
+    visit("array/repeats", all.array.repeats_tasks);
     visit("array/batch", all.array.batch);
     visit("array/all-tasks", all.array.all_tasks);
     visit("array/after-each", all.array.after_each);
@@ -93,6 +100,7 @@ void for_each_setting(Settings& all, const Visitor& visit) {
     visit("history/instance", all.history.instance);
     visit("history/storage", all.history.storage);
     visit("history/left-storage", all.history.left_storage);
+    visit("history/journal-daemon", all.history.journal_daemon);
     visit("history/daemon/", all.history.daemons);
     visit("usage", all.history.usage);
     visit("refusals", all.progress.refusals);
@@ -103,7 +111,6 @@ void for_each_setting(Settings& all, const Visitor& visit) {
     visit("peak_peers", all.progress.peak_peers);
     visit("failed_workers", all.progress.failed_workers);
     visit("share.", all.progress.extra_workers);
-    visit("loss/", all.progress.losses);
     visit("volume-wait", all.progress.waits_for_volume_ms);
     visit("attached-to", all.progress.attached_to);
     visit("spread", all.progress.is_spread);

@@ -19,6 +19,12 @@ namespace peerd {
 
 using job_extras = std::map<std::string, std::string>;
 using setting = std::optional<std::uint64_t>;
+/// The values of --files, --image and the like, by those names.
+using source_options = std::map<std::string, std::vector<std::string>>;
+/// In place of those, for a stored job that does not have them. @{
+inline constexpr const char* unknown_files = "files";
+inline constexpr const char* unknown_image = "image";
+/// @}
 
 struct job_resources {
     std::uint32_t cpus = 0;
@@ -92,8 +98,10 @@ struct array_settings {
     std::optional<std::string> tasks;  ///< all; only an array has this
     std::optional<std::string> lines;  ///< the hash of its task_lines
     setting parallel;                  ///< the most tasks that run at a time
+    setting max_failures;              ///< it gives up when so many tasks have failed
     std::optional<std::string> batch;  ///< the tasks of a batch, which only that has
     setting all_tasks;                 ///< of a batch: how many its array has
+    bool repeats_tasks = false;        ///< a task may have run before
 
     std::optional<std::string> after_each;  ///< the array whose task with the same number must succeed before a task starts
 
@@ -112,6 +120,7 @@ struct job_history {
     std::optional<std::string> instance;
     std::optional<std::string> storage;          ///< the --storage of the first start that had one
     std::optional<std::string> left_storage;     ///< the name of the daemon whose default storage the latest start has left behind
+    setting journal_daemon;                      ///< the one whose default storage has its journal
     std::map<std::string, std::string> daemons;  ///< the names of those of earlier starts and of workers that have left, by decimal id
     std::optional<usage_meter> usage;
 
@@ -133,8 +142,7 @@ struct job_progress {
     std::optional<std::vector<covey::node_type>> growth_types;  ///< only in assignments: where the job could get an extra worker
     setting waits_for_volume_ms;                                ///< since when, which gives it its turn
     setting attached_to;                                        ///< the daemon that has its volumes, while it waits for room there
-    bool is_spread = false;                     ///< this start writes its volumes from several daemons, or beside such a job
-    std::map<std::string, std::string> losses;  ///< a loss_kind for each cause; the job's daemons add them
+    bool is_spread = false;  ///< this start writes its volumes from several daemons, or beside such a job
 };
 
 struct job_settings {
@@ -154,6 +162,11 @@ struct job_settings {
     std::vector<std::string> ancestors;  ///< the job that has submitted it comes last, after the one that has submitted that
     /// What its client holds it with, so that it ends with that: its "main" process, its "input", its "terminal", or only a "connection".
     std::optional<std::string> attachment;
+    bool has_helpers = false;  ///< the processes that its program leaves running may be stopped
+    source_options sources;
+    std::optional<std::string> contents;    ///< as in its bundle
+    std::optional<std::string> sent_files;  ///< for people; nothing if it has a --working-dir or --host-dir
+    bool is_paused = false;                 ///< its schedule does not fire
     array_settings array;
     replica_settings replica;
     gateway_settings gateway;

@@ -21,7 +21,8 @@
 
 namespace peerd {
 
-covey::task<void> keep_log_segment(covey::context& ctx, std::string id, daemon_id source, std::uint64_t segment, std::string bytes);
+covey::task<void> keep_log_segment(covey::context& ctx, std::string id, daemon_id source, std::uint64_t segment, std::string bytes,
+                                   std::uint32_t count);
 
 namespace {
 
@@ -47,14 +48,13 @@ timed_paths newest_entries(const std::filesystem::path& folder) {
     return entries;
 }
 
-std::filesystem::path kept_logs_root(const job_service& service) { return service.options().directory + "/kept-logs"; }
-
 /// Of a peer.
 struct kept_log_writer {
     std::mutex one_at_a_time;
     std::chrono::milliseconds next_pruning{};
 
-    void store(const std::filesystem::path& root, const std::filesystem::path& folder, std::uint64_t segment, const std::string& bytes);
+    void store(const std::filesystem::path& root, const std::filesystem::path& folder, std::uint64_t segment, const std::string& bytes,
+               std::size_t count);
 };
 
 void remove_oldest_kept_logs(const std::filesystem::path& root) {
@@ -67,7 +67,7 @@ void remove_oldest_kept_logs(const std::filesystem::path& root) {
 }
 
 void kept_log_writer::store(const std::filesystem::path& root, const std::filesystem::path& folder, std::uint64_t segment,
-                            const std::string& bytes) {
+                            const std::string& bytes, std::size_t count) {
     const std::lock_guard lock(one_at_a_time);
     if (steady_ms() >= next_pruning) {
         remove_oldest_kept_logs(root);
@@ -85,7 +85,11 @@ void kept_log_writer::store(const std::filesystem::path& root, const std::filesy
     for (const std::filesystem::path& each : {folder, folder.parent_path(), root, root.parent_path()}) {
         if (!covey::util::sync_path(each)) throw std::runtime_error("cannot write to " + each.string());
     }
-    trim_log(folder, kept_segments_max, kept_job_bytes_max, kept_first_segments);
+    // The log of an array is larger, and `count` is the number of its segments.
+    const std::size_t own = kept_first_segments + count;
+    trim_log(folder, std::max(kept_segments_max, own),
+             count > kept_first_segments ? std::max(kept_job_bytes_max, std::uintmax_t{own} << 21) : kept_job_bytes_max,
+             kept_first_segments);
 }
 
 /// Returns the two best. The order depends on the job, so that its copies stay together and those of all jobs spread.
@@ -115,7 +119,8 @@ covey::task<void> send_log_to(covey::peer_id keeper, job_service& service, const
         };
         const std::string bytes = co_await covey::blocking(read);
         const covey::duration left = std::max<covey::duration>(give_up - steady_ms(), 1ms);
-        co_await covey::remote(covey::on(keeper, {.deadline = left}), keep_log_segment, id, service.records().id(), segment, bytes);
+        co_await covey::remote(covey::on(keeper, {.deadline = left}), keep_log_segment, id, service.records().id(), segment, bytes,
+                               static_cast<std::uint32_t>(segments.size()));
     }
 }
 
@@ -155,16 +160,17 @@ covey::task<void> hand_over_logs(job_service& service) {
     }
 }
 
-covey::task<void> keep_log_segment(covey::context& ctx, std::string id, daemon_id source, std::uint64_t segment, std::string bytes) {
-    const std::filesystem::path root = kept_logs_root(for_daemon<job_service>(ctx));
+covey::task<void> keep_log_segment(covey::context& ctx, std::string id, daemon_id source, std::uint64_t segment, std::string bytes,
+                                   std::uint32_t count) {
+    const std::filesystem::path root = kept_log_directory(for_daemon<job_service>(ctx).options());
     kept_log_writer& writer = *peer_services().get<kept_log_writer>();
     check_job_id(id);
-    const auto store = [&] { writer.store(root, root / id / covey::util::to_hex(source), segment, bytes); };
+    const auto store = [&] { writer.store(root, root / id / covey::util::to_hex(source), segment, bytes, count); };
     co_await covey::blocking(store);
 }
 
 covey::task<std::map<daemon_id, log_page>> tell_kept_logs(covey::context& ctx, std::string id, std::map<daemon_id, log_cursor> from) {
-    const std::filesystem::path root = kept_logs_root(for_submitter<job_service>(ctx));
+    const std::filesystem::path root = kept_log_directory(for_submitter<job_service>(ctx).options());
     id = caller_of(ctx).own(id);
     check_job_id(id);
     std::map<daemon_id, log_page> pages;

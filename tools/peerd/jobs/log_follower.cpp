@@ -44,6 +44,15 @@ void log_follower::take(source& from, const log_page& page) {
     m_polled_bytes += bytes;
     from.cursor = page.next;
     queue(from, from.lines.add(page));
+    std::set<std::uint64_t> starts = from.lines.take_starts();
+    const std::vector<std::uint32_t> tasks = from.lines.take_tasks();
+    if (m_options.tail) return;
+    m_starts.merge(starts);
+    for (const std::uint32_t each : tasks) {
+        if (m_options.task.value_or(each) != each) continue;
+        m_tasks.add(each, each);
+        ++m_task_runs;
+    }
 }
 
 void log_follower::read_own(observer& looking, const covey::member& daemon, bool is_last) {
@@ -155,7 +164,6 @@ void log_follower::print_tail() {
 
 void log_follower::print(const log_piece& piece) {
     if (m_options.reader) return m_options.reader(piece.text);
-    m_has_printed_output = m_has_printed_output || !piece.is_error;
     const bool is_exact = m_options.is_exact && piece.peer == 0 && !piece.is_error;
     if (!piece.is_error && !is_exact && piece.text.find('\0') != std::string::npos && !std::exchange(m_has_warned_of_binary, true))
         std::fputs(
@@ -174,18 +182,18 @@ void log_follower::print(const log_piece& piece) {
     }
 }
 
-/// A task that has failed says so itself.
-void log_follower::warn_of_repetition(const job_record& job) const {
-    if (!m_has_printed_output || is_replica_id(job.spec.id)) return;
-    const bool has_restarted = is_array(job.spec) ? job.spec.settings.array.lost_at_ms.has_value() : job.restarts + job.requeues != 0;
-    if (!has_restarted) return;
-    std::fprintf(stderr, "peerd: warning: %sjob %s started more than once; this is the output of all starts, so lines may repeat\n",
-                 is_array(job.spec) ? "some tasks of " : "", job.spec.id.c_str());
+bool log_follower::has_repeated(const job_record& job) const {
+    if (is_replica_id(job.spec.id) || m_options.reader || m_options.accepts_all_starts) return false;
+    return m_task_runs != m_tasks.size() || m_starts.size() > m_starts.count(job.token);
 }
 
 void log_follower::finish(const job_record& job) {
     m_printer.finish();
-    warn_of_repetition(job);
+    if (has_repeated(job) && (job.phase != job_phase::succeeded || isatty(STDOUT_FILENO) != 0))
+        std::fprintf(stderr, "peerd: warning: job %s, or a task of it, started more than once; this is the output of all starts\n",
+                     job.spec.id.c_str());
+    if (m_printer.has_failed())
+        throw_failure(failure_code::failed, "the output of job " + job.spec.id + " could not be written to standard output");
     std::map<std::string, std::string> absent = daemons_used_by(job);
     for (const auto& [daemon, from] : m_sources) {
         // A copy is made when a start ends, so it lacks one that was lost with its daemon.
@@ -201,32 +209,30 @@ void log_follower::finish(const job_record& job) {
                      printable(name).c_str());
 }
 
-void log_follower::report_removed_log(const job_record& job) const {
-    if (!job.has_ended() || job.shares.empty()) return;
-    const auto main = m_sources.find(job.shares[0].daemon);
-    if (main != m_sources.end() && main->second.cursor == no_log_cursor)
-        std::fprintf(stderr, "peerd: no output from %s: it keeps the logs of only its last 256 jobs\n",
-                     printable(job.shares[0].name).c_str());
-}
-
 /// A start that was lost is repeated with its output, so such a gap counts only if the output must be exact.
 void log_follower::require_whole(const job_record& job) const {
     const std::string name = "the output of job " + job.spec.id;
-    if (m_printer.has_failed()) throw_failure(failure_code::failed, name + " could not be written to standard output");
-    if (!m_options.must_be_whole || job.phase != job_phase::succeeded) return;
-    const auto fail = [&name](const std::string& cause) {
-        throw_failure(failure_code::failed, name + " is incomplete, although it has succeeded: " + cause, "write results to a volume");
+    const auto fail = [&](const std::string& cause) {
+        const char* const although = job.phase == job_phase::succeeded ? ", although it has succeeded" : "";
+        throw_failure(failure_code::failed, name + " is incomplete" + although + ": " + cause, "write results to files");
     };
+    const auto main = job.shares.empty() ? m_sources.end() : m_sources.find(job.shares[0].daemon);
+    if (job.has_ended() && main != m_sources.end() && main->second.cursor == no_log_cursor && job.phase != job_phase::stopped)
+        fail("daemon " + printable(job.shares[0].name) + " keeps the logs of only its last 256 jobs");
+    if (m_is_partial || is_replica_id(job.spec.id)) return;
     for (const auto& [id, from] : m_sources) {
         if (from.lines.was_trimmed() || (m_options.is_exact && from.lines.gap() != nullptr)) fail(from.lines.gap());
         if (from.lines.was_dropped()) fail("a daemon could not write to its disk");
     }
+    if (job.phase != job_phase::succeeded) return;
+    if (has_repeated(job) && isatty(STDOUT_FILENO) == 0)
+        throw_failure(failure_code::failed, name + " also has that of an earlier start, although the job has succeeded",
+                      "write results to files, or accept it with --all-starts");
     if (job.shares.empty() || is_array(job.spec)) return;
-    const auto main = m_sources.find(job.shares[0].daemon);
     const auto is_of_last_start = [&job](const log_lines& lines) { return lines.token() == job.token || lines.token() == 0; };
     if (main != m_sources.end() && main->second.lines.lacks_end() && is_of_last_start(main->second.lines))
         fail("its daemon was lost, or could not write to its disk");
-    if (!m_options.is_exact) return;
+    if (!m_options.is_exact && main != m_sources.end()) return;
     const bool is_read =
         main != m_sources.end() && (main->second.lines.token() == job.token || (main->second.is_in_mesh && !main->second.has_failed));
     if (!is_read) fail("its daemon does not answer");

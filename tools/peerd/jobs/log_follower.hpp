@@ -6,6 +6,7 @@
 #include <peerd/common/log_printer.hpp>
 #include <peerd/jobs/job_client.hpp>
 #include <peerd/jobs/log_lines.hpp>
+#include <peerd/jobs/task_set.hpp>
 
 #include <deque>
 
@@ -22,9 +23,7 @@ public:
     void poll(observer& looking, const job_record& job, const std::vector<covey::member>& daemons, bool is_last);
     /// Names the daemons that have run the job, but were not in the mesh to be asked.
     void finish(const job_record& job);
-    /// Says so if the daemon of an ended job's main peer has no log of it, and nobody has a copy.
-    void report_removed_log(const job_record& job) const;
-    /// Throws if standard output has not taken everything, or if the options ask for more than was read.
+    /// Throws if standard output has not taken everything, or if that is not the whole output of one run.
     void require_whole(const job_record& job) const;
 
 private:
@@ -49,7 +48,7 @@ private:
     void read_own(observer& looking, const covey::member& daemon, bool is_last);
     void read_kept(observer& looking, const covey::member& keeper);
     void print_ready();
-    void warn_of_repetition(const job_record& job) const;
+    bool has_repeated(const job_record& job) const;
     void keep_for_tail(log_piece piece);
     void print_tail();
     void print(const log_piece& piece);
@@ -62,7 +61,12 @@ private:
     std::map<daemon_id, source> m_sources;
     std::deque<log_piece> m_tail;
     std::size_t m_tail_lines = 0;
-    bool m_has_warned_of_binary = false, m_has_printed_output = false;
+    bool m_has_warned_of_binary = false;
+    const bool m_is_partial =
+        (m_options.tail && m_options.hold == 0) || m_options.reader;  // the caller has not asked for all, or sees the gaps
+    std::set<std::uint64_t> m_starts;                                 // that have written to standard output, as have the next
+    task_set m_tasks;
+    std::uint64_t m_task_runs = 0;
 };
 
 /// As wait_for_job, with a follower that may have read a part of the log.

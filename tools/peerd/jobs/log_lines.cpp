@@ -76,6 +76,7 @@ void log_lines::add_mark(const log_piece& mark, std::uint64_t segment) {
             if (m_is_after_gap) m_cut.emplace(static_cast<std::uint32_t>(number), mark.is_error);
             break;
         case log_mark::added_newline: m_is_next_added = true; break;
+        case log_mark::task_output: m_tasks.push_back(static_cast<std::uint32_t>(number)); break;
         case log_mark::filtered: break;
     }
 }
@@ -84,6 +85,7 @@ void log_lines::add_text(const log_piece& piece) {
     m_time_ms = std::max(m_time_ms, piece.time_ms);  // the daemon's clock may step back
     m_is_after_gap = false;
     const stream from{piece.peer, piece.is_error};
+    if (!piece.is_error && m_token != 0) m_starts.insert(m_token);
     const bool is_added = std::exchange(m_is_next_added, false);
     if (m_is_exact && from == stream{0, false}) {
         if (!is_added) m_ready.push_back({m_time_ms, 0, false, piece.text});

@@ -4,6 +4,7 @@
 #include <peerd/jobs/job_log.hpp>
 
 #include <map>
+#include <utility>
 
 namespace peerd {
 
@@ -20,6 +21,10 @@ public:
 
     /// Returns the starts of lines that have no end yet, by peer and whether they are error output.
     const std::map<std::pair<std::uint32_t, bool>, std::string>& unfinished() const noexcept { return m_parts; }
+    /// These return who has written to standard output since the last call: starts by their tokens, and a task for each of its runs. @{
+    std::set<std::uint64_t> take_starts() { return std::exchange(m_starts, {}); }
+    std::vector<std::uint32_t> take_tasks() { return std::exchange(m_tasks, {}); }
+    /// @}
     /// Returns the token of the last start whose output was seen, or 0.
     std::uint64_t token() const noexcept { return m_token; }
     bool has_output() const noexcept { return m_position.segment != 0; }
@@ -56,6 +61,8 @@ private:
     std::map<stream, std::string> m_parts;
     std::set<stream> m_cut;  // their next line has lost its beginning
     std::vector<log_piece> m_ready;
+    std::set<std::uint64_t> m_starts;
+    std::vector<std::uint32_t> m_tasks;
 };
 
 }  // namespace peerd

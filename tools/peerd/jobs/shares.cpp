@@ -4,6 +4,8 @@
 #include <peerd/common/failure.hpp>
 #include <peerd/common/text.hpp>
 #include <peerd/jobs/job_service.hpp>
+#include <peerd/jobs/restored_access.hpp>
+#include <peerd/records/record_changes.hpp>
 
 #include <covey/call/expose.hpp>
 
@@ -89,6 +91,11 @@ covey::task<bool> set_share(covey::context& ctx, shared_kind kind, std::string n
     name = who.own(name);
     if (user != all_users) check_user_name(user);
     const std::string key = share_key(kind, name), prefix = share_key(kind, with_owner(owner_in(name), ""));
+    if (access == share_access::none) {
+        record_changes of_backup;
+        of_backup[suspended_prefix + key] = std::nullopt;
+        co_await overwrite_records(records, of_backup);
+    }
     bool has_written = false;
     for (int attempt = 0; attempt < max_attempts; ++attempt) {
         record_map all = co_await records.list(prefix);

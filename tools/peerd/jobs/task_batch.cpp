@@ -6,6 +6,7 @@
 
 #include <algorithm>
 #include <cstdlib>
+#include <filesystem>
 
 namespace peerd {
 
@@ -20,7 +21,8 @@ constexpr std::size_t max_batch_line_bytes = std::size_t{256} << 10;
 std::string word_for_task(std::string_view argument, bool has_lines) {
     std::string word;
     for (;;) {
-        const std::size_t task = argument.find("{task}"), line = has_lines ? argument.find("{line}") : argument.npos;
+        const std::size_t task = find_placeholder(argument, "{task}"),
+                          line = has_lines ? find_placeholder(argument, "{line}") : argument.npos;
         const std::size_t at = std::min(task, line);
         word += shell_line({std::string(argument.substr(0, at))});
         if (at == argument.npos) return word;
@@ -31,10 +33,33 @@ std::string word_for_task(std::string_view argument, bool has_lines) {
 
 }  // namespace
 
+std::vector<std::string> outputs_of_task(const job_settings& settings, std::uint32_t task) {
+    constexpr std::string_view mark = "{task}";
+    std::vector<std::string> all;
+    for (const auto& each : settings.outputs) {
+        std::string& path = all.emplace_back(each.first);
+        for (std::size_t at = 0; settings.array.batch && (at = find_placeholder(path, mark)) != std::string::npos;)
+            path.replace(at, mark.size(), std::to_string(task));
+    }
+    return all;
+}
+
 task_batch::task_batch(const job_spec& spec, std::uint64_t token, const std::string& lines)
-    : m_mark(mark_start + std::to_string(token) + ":"), m_tasks(task_set::parse(spec.settings.array.batch.value_or("")).numbers()) {
+    : m_mark(mark_start + std::to_string(token) + ":"),
+      m_tasks(task_set::parse(spec.settings.array.batch.value_or("")).numbers()),
+      m_ends_at_failure(spec.settings.array.max_failures.has_value()) {
     if (m_tasks.empty()) throw std::runtime_error("the batch has no tasks");
-    if (!spec.settings.outputs.empty()) m_tasks.resize(1);
+    for (const auto& each : spec.settings.outputs) {
+        m_outputs.push_back(each.first);
+        const auto overlaps = [&each](const auto& other) {
+            return (other.first + "/").starts_with(each.first + "/") || each.first.starts_with(other.first + "/");
+        };
+        if (each.first == "." || std::ranges::any_of(spec.settings.volumes, overlaps)) m_tasks.resize(1);
+    }
+    std::ranges::copy_if(spec.environment, std::back_inserter(m_variables), [](const std::string& each) {
+        return restore_variables({each}).empty() &&
+               std::min(find_placeholder(each, "{task}"), find_placeholder(each, "{line}")) != each.npos;
+    });
     if (lines.empty()) return;
     m_lines = read_task_lines(lines, m_tasks);
     std::size_t count = 0;
@@ -43,24 +68,41 @@ task_batch::task_batch(const job_spec& spec, std::uint64_t token, const std::str
     m_tasks.resize(count);
 }
 
+void task_batch::prepare_outputs(program& what, const std::string& workspace) const {
+    if (m_outputs.empty() || m_tasks.size() == 1) return;
+    const std::string name = std::string("/") + moved_outputs_folder;
+    std::filesystem::create_directory(workspace + name);
+    launching::give_folder(workspace + name, what.other_user());
+    if (!what.folder.empty()) what.mounts[launching::folder_in_image + name] = {launching::mount_kind::writable, workspace + name};
+}
+
 /// A task that was asked to end gets no mark, whatever its exit code. Each task has a journal of its own.
 void task_batch::wrap(program& what, const std::string& folder_check) const {
     const bool has_lines = !m_lines.empty();
     std::vector<std::string> variables = what.environment;
     std::erase_if(variables, [](const std::string& each) { return each.find('=') == std::string::npos; });  // removals
-    std::string command = restore_variables(variables) + shell_line({what.file.empty() ? what.argv[0] : what.file});
+    std::string exports, command = restore_variables(variables) + shell_line({what.file.empty() ? what.argv[0] : what.file});
+    for (const std::string& each : m_variables) {
+        if (value_in(variables, each.substr(0, each.find('='))) == each.substr(each.find('=') + 1))
+            exports += " " + word_for_task(each, has_lines);
+    }
     for (std::size_t i = 1; i < what.argv.size(); ++i) command.append(" ").append(word_for_task(what.argv[i], has_lines));
-    if (has_lines && command.find(R"("$COVEY_TASK_LINE")") == std::string::npos) command += R"( "$COVEY_TASK_LINE")";
+    if (has_lines && (exports + command).find(R"("$COVEY_TASK_LINE")") == std::string::npos) command += R"( "$COVEY_TASK_LINE")";
+    std::string may_go_on = m_ends_at_failure || !m_outputs.empty() ? "[ $# != 0 ] && [ $covey_code = 1000 ]" : "[ $# != 0 ]";
+    for (std::size_t i = 0; i < m_outputs.size(); ++i) {
+        may_go_on += " && mv -- " + word_for_task(m_outputs[i], false) + " ../" + moved_outputs_folder + "/$COVEY_TASK." +
+                     std::to_string(i) + " 2> /dev/null";
+    }
     const std::string mark = "printf %s " + shell_line({m_mark}) + "$covey_code";
     const std::string clock = "read -r covey_now covey_rest </proc/uptime; covey_now=${covey_now%.*}${covey_now#*.}\n";
-    const std::string script = "unset COVEY_READY_FD COVEY_LAUNCHER_FD; covey_stop=; trap covey_stop=1 TERM INT\n" + folder_check + clock +
-                               "covey_end=$((covey_now + " + std::to_string(batch_time_ms / 10) + ")) covey_job=$COVEY_JOB_INSTANCE\n" +
-                               "while [ $# != 0 ] && [ $covey_now -lt $covey_end ]; do\n" +
-                               "export COVEY_TASK=$1 COVEY_JOB_INSTANCE=$covey_job.$1; shift\n" +
-                               (has_lines ? "COVEY_TASK_LINE=$1; export COVEY_TASK_LINE; shift\n" : "") + "[ -n \"$covey_stop\" ] || " +
-                               command + "\ncovey_code=$(($? + 1000)); [ -z \"$covey_stop\" ] || exit 143\n" +
-                               "[ $# != 0 ] && covey_is_clean || covey_code=$((covey_code + 1000))\n" + mark + "; " + mark + " >&2\n" +
-                               "[ $covey_code -lt 2000 ] || break\nexport " + quiet_starter_variable + "=1\n" + clock + "done";
+    const std::string script =
+        "unset COVEY_READY_FD COVEY_LAUNCHER_FD; covey_stop=; trap covey_stop=1 TERM INT\n" + folder_check + clock +
+        "covey_end=$((covey_now + " + std::to_string(batch_time_ms / 10) + ")) covey_job=$COVEY_JOB_INSTANCE\n" +
+        "while [ $# != 0 ] && [ $covey_now -lt $covey_end ]; do\n" + "export COVEY_TASK=$1 COVEY_JOB_INSTANCE=$covey_job.$1; shift\n" +
+        (has_lines ? "COVEY_TASK_LINE=$1; export COVEY_TASK_LINE; shift\n" : "") + (exports.empty() ? "" : "export" + exports + "\n") +
+        "[ -n \"$covey_stop\" ] || " + command + "\ncovey_code=$(($? + 1000)); [ -z \"$covey_stop\" ] || exit 143\n" + may_go_on +
+        " && covey_is_clean || covey_code=$((covey_code + 1000))\n" + mark + "; " + mark + " >&2\n" +
+        "[ $covey_code -lt 2000 ] || break\nexport " + quiet_starter_variable + "=1\n" + clock + "done";
     what.adopts_orphans = true;
     what.file.clear();
     what.argv = {"/bin/sh", "-c", script, "peerd task"};
@@ -75,13 +117,15 @@ void task_batch::emit(bool is_error, std::string text, std::vector<happening>& t
     stream& from = m_streams.at(is_error ? 1 : 0);
     from.has_open_line = !text.ends_with('\n');
     const std::uint32_t task = m_tasks[std::min(from.task - (from.is_after_last ? 1 : 0), m_tasks.size() - 1)];
-    to.push_back({is_error ? happening::what::error_output : happening::what::output, task, 0, std::move(text)});
+    const std::int32_t status = !is_error && !std::exchange(from.has_output, true) && !from.is_after_last ? first_output : 0;
+    to.push_back({is_error ? happening::what::error_output : happening::what::output, task, status, std::move(text)});
 }
 
 void task_batch::end_task(bool is_error, int exit_code, std::vector<happening>& to) {
     stream& from = m_streams.at(is_error ? 1 : 0);
     if (from.has_open_line) emit(is_error, "\n", to);
     if (is_error && exit_code != 0) emit(true, "peerd: this task has failed with exit code " + std::to_string(exit_code) + "\n", to);
+    from.has_output = false;
     if (from.task++ != m_exit_codes.size() || m_exit_codes.size() == m_tasks.size()) return;
     m_exit_codes.push_back(exit_code);
     m_last_end = steady_ms();
@@ -130,6 +174,31 @@ std::vector<int> task_batch::exit_codes() const {
 std::chrono::milliseconds task_batch::last_end() const {
     const std::lock_guard lock(m_mutex);
     return m_last_end;
+}
+
+std::vector<std::uint32_t> task_batch::ended_tasks() const { return {m_tasks.begin(), m_tasks.begin() + std::ssize(exit_codes())}; }
+
+std::vector<std::uint32_t> task_batch::succeeded_tasks() const {
+    const std::lock_guard lock(m_mutex);
+    std::vector<std::uint32_t> all;
+    for (std::size_t i = 0; i < m_exit_codes.size(); ++i) {
+        if (m_exit_codes[i] == 0) all.push_back(m_tasks[i]);
+    }
+    return all;
+}
+
+std::uint32_t task_batch::last_started() const {
+    const std::lock_guard lock(m_mutex);
+    const bool has_next = !m_streams[0].is_after_last && !m_streams[1].is_after_last;
+    return m_tasks[std::min(m_exit_codes.size() - (has_next ? 0 : 1), m_tasks.size() - 1)];
+}
+
+bool task_batch::fail(std::uint32_t task) {
+    const std::lock_guard lock(m_mutex);
+    const auto at = static_cast<std::size_t>(std::ranges::find(m_tasks, task) - m_tasks.begin());
+    if (at >= m_exit_codes.size() || m_exit_codes[at] != 0) return false;
+    m_exit_codes[at] = 1;
+    return true;
 }
 
 void task_batch::fail_all() {

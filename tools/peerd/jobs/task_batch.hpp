@@ -10,13 +10,23 @@
 
 namespace peerd {
 
+/// In the workspace. The shell moves a task's outputs there, as TASK.INDEX, so that the next task finds none.
+inline constexpr const char* moved_outputs_folder = "done";
+/// Returns the paths of --output, with the task's number for {task} if it is an array's.
+std::vector<std::string> outputs_of_task(const job_settings& settings, std::uint32_t task);
+
 /// Thread-safe.
 class task_batch final : public event_filter {
 public:
-    /// `lines`: the file of the array's task_lines, or an empty text. With --output it runs only its first task, whose files those then are.
+    /// `lines`: the file of the array's task_lines, or an empty text.
     /// Blocks. Throws std::runtime_error.
     task_batch(const job_spec& spec, std::uint64_t token, const std::string& lines);
 
+    /// The `status` of a task's first standard output.
+    static constexpr std::int32_t first_output = 1;
+
+    /// Makes the moved_outputs_folder. Blocks. Throws std::runtime_error.
+    void prepare_outputs(program& what, const std::string& workspace) const;
     /// Turns the start of the job's program into that of the shell. `folder_check`: from task_folder_check.
     void wrap(program& what, const std::string& folder_check) const;
     std::size_t size() const noexcept { return m_tasks.size(); }
@@ -27,6 +37,12 @@ public:
     std::vector<int> exit_codes() const;
     /// Returns when the last task has ended, on the steady clock; 0 before the first has.
     std::chrono::milliseconds last_end() const;
+    std::vector<std::uint32_t> ended_tasks() const;
+    std::vector<std::uint32_t> succeeded_tasks() const;
+    /// Once the shell has ended: returns the task to which the files in the working directory belong.
+    std::uint32_t last_started() const;
+    /// Makes a task count as failed. Returns false unless it had succeeded.
+    bool fail(std::uint32_t task);
     /// Makes the tasks that have succeeded count as failed, because their files were not kept.
     void fail_all();
 
@@ -35,6 +51,7 @@ private:
         std::string unread;  // may be the start of a mark
         std::size_t task = 0;
         bool has_open_line = false;
+        bool has_output = false;     // of this task
         bool is_after_last = false;  // what follows is of processes that the last task has left
     };
 
@@ -43,8 +60,11 @@ private:
 
     const std::string m_mark;
     std::vector<std::uint32_t> m_tasks;
-    std::vector<std::string> m_lines;  // of each task, or none
-    mutable std::mutex m_mutex;        // guards the rest
+    std::vector<std::string> m_lines;      // of each task, or none
+    std::vector<std::string> m_variables;  // those with placeholders
+    std::vector<std::string> m_outputs;    // those that the shell moves
+    const bool m_ends_at_failure;
+    mutable std::mutex m_mutex;  // guards the rest
     std::array<stream, 2> m_streams;
     std::vector<int> m_exit_codes;
     std::chrono::milliseconds m_last_end{};

@@ -65,7 +65,11 @@ covey_is_clean() { covey_list && [ "$covey_listed" = "$covey_first_listed" ])";
     code += " && covey_is_stamped .; }\ncovey_is_stamped() {\n";
     for (const std::string& each : volume_paths) code += "[ \"$1\" != " + shell_line({"./" + each}) + " ] || return 0\n";
     return code + R"([ ! -L "$1" ] || return 0
-if [ ! -e "../times/$1" ] || [ "$1" -nt "../times/$1" ] || [ "$1" -ot "../times/$1" ]; then return 1; fi
+if [ "$1" = . ] && [ -d ../done ]; then
+# Moving the outputs away has changed its time.
+for covey_each in ../times/* ../times/.[!.]* ../times/..?*; do [ ! -e "$covey_each" ] || [ -e "${covey_each#../times/}" ] || return 1; done
+for covey_each in * .[!.]* ..?*; do [ ! -L "$covey_each" ] || return 1; done
+elif [ ! -e "../times/$1" ] || [ "$1" -nt "../times/$1" ] || [ "$1" -ot "../times/$1" ]; then return 1; fi
 [ -d "$1" ] || return 0
 for covey_each in "$1"/* "$1"/.[!.]* "$1"/..?*; do [ ! -e "$covey_each" ] || covey_is_stamped "$covey_each" || return 1; done
 }

@@ -51,4 +51,11 @@ task_lines encode_task_lines(std::string_view text);
 /// Returns the lines with these numbers from a file with that form. Blocks. Throws std::runtime_error.
 std::vector<std::string> read_task_lines(const std::string& path, const std::vector<std::uint32_t>& numbers);
 
+/// Returns where the text first has "{task}" or "{line}", or npos. After a dollar sign, that is a shell's variable instead.
+inline std::size_t find_placeholder(std::string_view text, std::string_view name) {
+    std::size_t at = text.find(name);
+    while (at != text.npos && at != 0 && text[at - 1] == '$') at = text.find(name, at + 1);
+    return at;
+}
+
 }  // namespace peerd

@@ -50,7 +50,7 @@ job_controller::rules rules_of(const job_options& options) {
     // Alone, the main process may be any program, and need not listen.
     const bool must_listen = options.is_ready_limit_given || peers > 1 || options.others != nullptr;
     return {options.argv[0],
-            {options.max_restarts, !options.ranks.empty()},
+            {options.max_restarts, !options.ranks.empty(), options.restarts_only_losses},
             peers,
             options.isolate,
             must_listen ? std::optional(std::chrono::seconds(options.ready_limit_s)) : std::nullopt,

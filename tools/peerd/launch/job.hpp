@@ -44,14 +44,15 @@ public:
 };
 
 struct job_options {
-    unsigned peers = 1;             ///< processes on this machine, the main one included
-    unsigned threads = 0;           ///< a process; 0: what the environment says, else the CPUs shared out evenly
-    std::string key_file;           ///< empty: what the environment says
-    unsigned ready_limit_s = 30;    ///< the main process must listen by then
-    std::vector<std::string> argv;  ///< the program and its arguments
-    unsigned max_restarts = 32;     ///< of one worker in a row
-    bool isolate = false;           ///< see covey::peer_config::isolate
-    std::string ranks;              ///< "N" or "MIN:MAX"; empty: the processes are peers of a mesh
+    unsigned peers = 1;                 ///< processes on this machine, the main one included
+    unsigned threads = 0;               ///< a process; 0: what the environment says, else the CPUs shared out evenly
+    std::string key_file;               ///< empty: what the environment says
+    unsigned ready_limit_s = 30;        ///< the main process must listen by then
+    std::vector<std::string> argv;      ///< the program and its arguments
+    unsigned max_restarts = 32;         ///< of one worker in a row
+    bool restarts_only_losses = false;  ///< ranks do not restart after a failure of their own
+    bool isolate = false;               ///< see covey::peer_config::isolate
+    std::string ranks;                  ///< "N" or "MIN:MAX"; empty: the processes are peers of a mesh
     bool is_ready_limit_given = false;
     unsigned stop_grace_s = grace.count();  ///< between SIGTERM and SIGKILL
     bool attaches = false;                  ///< the main process runs already, and has the socket that is the standard input

@@ -13,6 +13,7 @@
 namespace peerd {
 
 inline constexpr unsigned max_ranks = 1024;
+/// Of `peerd run`, after the loss of a host.
 inline constexpr unsigned default_rank_restarts = 3;
 
 struct rank_range {

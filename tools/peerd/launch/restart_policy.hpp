@@ -28,6 +28,7 @@ struct start_trouble {
 struct restart_rules {
     std::uint32_t max_restarts = 0;
     bool has_ranks = false;
+    bool is_only_for_losses = false;
 };
 
 struct restart_verdict {

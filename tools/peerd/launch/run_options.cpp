@@ -24,7 +24,8 @@ bool complete_job(job_options& job, std::vector<std::string> words, const std::f
         if (is_given("--peers") || is_given("--ready-limit") || job.isolate)
             return refuse("-n, --isolate and --ready-limit are for the peers of a mesh, and cannot be combined with --ranks");
         if (job.attaches) return refuse("ranks have no main process to --attach");
-        if (!is_given("--max-restarts")) job.max_restarts = default_rank_restarts;
+        job.restarts_only_losses = !is_given("--max-restarts");
+        if (job.restarts_only_losses) job.max_restarts = default_rank_restarts;
     }
     if (job.isolate && job.peers == 1) {
         if (is_given("--peers")) return refuse("--isolate needs a worker as well as the main process; use -n 2 or more");

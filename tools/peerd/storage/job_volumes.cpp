@@ -101,9 +101,8 @@ covey::task<void> job_volumes::share::mount(const job_spec& spec, launch_options
         m_workspace = std::make_shared<workspace>(programs, spec.program, launch.layout);
         for (volume_mount& each : mounts) {
             if (each.is_in_home()) resolve_home(each, m_workspace->home(spec.environment), std::span(mounts).first(folders.size()));
-            folders[each.path] = m_workspace->add_folder(programs, each.path);
+            folders[each.path] = m_workspace->add_folder(each.path);
         }
-        for (const auto& each : spec.settings.outputs) m_workspace->keep(programs, each.first);
         m_folder = m_workspace->path();
         connect_writer(mounts);
         if (launch.confined && !m_writer->mounts.empty()) launch.confined->common = m_owner.namespaces_of(m_writer->owner);
@@ -113,7 +112,6 @@ covey::task<void> job_volumes::share::mount(const job_spec& spec, launch_options
         co_await covey::blocking(make);
         co_await fetch_all(spec, mounts);
         co_await place_all(spec, std::move(folders), launch);
-        if (!spec.settings.outputs.empty()) co_await add_outputs(spec);
     } catch (const covey::error& e) {
         if (e.code() == covey::errc::unreachable) log("a volume is out of reach, so this start is given up: " + words_of(e));
         failure = std::current_exception();
@@ -271,7 +269,7 @@ covey::task<void> job_volumes::share::make_volume(std::optional<mounted_volume>*
     const storage_site site = co_await locate_patiently(how.name, !how.is_read_only(), &tell_cause);
     if (site.daemon == 0) throw_failure(failure_code::not_found, "there is no volume " + how.name, "`peerd volume list` lists them");
     record_store& records = m_owner.m_jobs.records();
-    const bool is_own = site.daemon == records.id(), is_output = folder == nullptr && !how.is_read_only();
+    const bool is_own = site.daemon == records.id();
 
     mounted_volume::surroundings around;
     around.source = "the volume " + how.name + (is_own ? "" : " from daemon " + site.name);
@@ -279,9 +277,8 @@ covey::task<void> job_volumes::share::make_volume(std::optional<mounted_volume>*
     around.log = m_writer->log;
     if (folder != nullptr) around.log = [&all = m_owner.m_folders, folder](const std::string& line) { all.log(*folder, line); };
     around.warn_of_link = [weak = weak_from_this()](const std::string& line) {
-        if (const std::shared_ptr<share> self = weak.lock()) self->warn_of_link(line);
+        if (const std::shared_ptr<share> self = weak.lock()) self->warn(line);
     };
-    if (is_output) around.on_replaced = [this, name = how.name] { m_replaced_outputs.insert(name); };
     around.find_pins = [&records, name = how.name] { return records.self().run(read_volume_pins(&records, name)); };
     if (!m_is_alone) {
         around.is_own_work = [&records](const volumes::volume_store& volume, std::set<std::string> paths) {
@@ -290,59 +287,19 @@ covey::task<void> job_volumes::share::make_volume(std::optional<mounted_volume>*
     }
     if (is_own && m_owner.m_storage.is_directory()) around.storage_directory = m_owner.m_storage.location();
     if (m_writer->owner != owner_in(how.name)) around.guest = m_writer->owner.empty() ? cluster_owner : m_writer->owner;
-    if (!is_output) around.token = m_token;
+    around.token = m_token;
 
     volumes::volume_writer writer{.by = m_writer->author};
-    if ((m_writer->is_spread || is_output) && m_result->token != 0) writer = {journal_name(*spec), m_token, m_writer->author};
+    if (m_writer->is_spread && m_result->token != 0) writer = {journal_name(*spec), m_token, m_writer->author};
     volumes::volume_store store = m_owner.open_volume(site, how.name, std::move(writer));
     to->emplace(std::move(how), std::move(store), std::move(around));
-}
-
-/// The outputs are a volume on the working directory that starts empty, and is committed once. A batch with outputs runs one task,
-/// which also keeps them where no other task can replace them.
-covey::task<void> job_volumes::share::add_outputs(const job_spec& spec) {
-    if (const std::optional<std::string>& tasks = spec.settings.array.batch) {
-        volume_mount own{task_volume_of(spec.id), "."};
-        own.folder = task_set::parse(*tasks).take(1).text();
-        co_await make_volume(&m_outputs.emplace_back(), own, &spec, nullptr);
-    }
-    const volume_mount how{output_volume_of(spec.id), "."};
-    co_await make_volume(&m_outputs.emplace_back(), how, &spec, nullptr);
-    m_output_paths = spec.settings.outputs;
-    if (m_has_main) {
-        mounted_volume& own = m_outputs.front().value();
-        co_await own.store().refresh();
-        const std::string prefix = own.how().folder.empty() ? "" : own.how().folder + "/";
-        const volumes::file_set& files = own.store().files();
-        for (auto each = files.lower_bound(prefix); each != files.end() && each->first.starts_with(prefix); ++each) {
-            if (each->second.kind != volumes::entry_kind::folder) m_earlier_outputs.push_back(each->first);
-        }
-    }
-    const auto wants = [this, mounted = spec.settings.volumes](const std::string& path) {
-        return !mounted.contains(path) && std::ranges::any_of(m_output_paths, [&path](const auto& each) {
-            return each.first == "." || (path + "/").starts_with(each.first + "/") || each.first.starts_with(path + "/");
-        });
-    };
-    std::vector<std::string> paths;
-    if (!m_workspace->has_fixed_path()) paths.push_back(m_workspace->path() + "/work");
-    if (!m_placed->plan.second_path.empty()) paths.push_back(m_placed->plan.second_path + "/work");
-    for (std::optional<mounted_volume>& each : m_outputs) each.value().track({m_placed->top_as_seen(), "work", "", wants}, paths);
 }
 
 void job_volumes::share::start(const std::shared_ptr<hosted_job>& processes) {
     m_result->processes = processes;
     m_result->source = weak_from_this();
     note_commit({}, steady_ms());
-    {
-        const std::lock_guard lock(m_owner.m_mutex);
-        auto& all = m_owner.m_results;
-        for (auto at = all.begin(); at != all.end();) {
-            const bool is_useless =
-                (*at)->is_done.is_set() && (((*at)->failure.empty() && (*at)->last_state.warning.empty()) || all.size() > max_kept_results);
-            at = is_useless ? all.erase(at) : std::next(at);
-        }
-        all.push_back(m_result);
-    }
+    m_owner.add_result(m_result);
     m_has_started = true;
     m_tasks.spawn(run(shared_from_this()));
     if (const std::lock_guard lock(m_state_mutex); !m_end_cause.empty()) m_owner.m_host.end(*processes, true, true);
@@ -392,11 +349,6 @@ void job_volumes::share::warn(const std::string& line) {
     m_state.warning = line;
 }
 
-void job_volumes::share::warn_of_link(const std::string& line) {
-    m_result->add_loss(loss_kind::dangling_link, line);
-    warn(line);
-}
-
 void job_volumes::share::set_waiting(std::string what) {
     const std::lock_guard lock(m_state_mutex);
     m_state.waits_for = std::move(what);
@@ -412,7 +364,7 @@ volume_state job_volumes::share::state() const {
 }
 
 covey::task<void> job_volumes::mount(const job_spec& spec, const job_order& order, launch_options& launch, covey::scope& tasks) {
-    if (spec.settings.volumes.empty() && spec.settings.outputs.empty()) co_return;
+    if (spec.settings.volumes.empty()) co_return;
     const auto added = std::make_shared<share>(*this, tasks, spec, order, launch.token);
     launch.companion = added;
     {
@@ -482,6 +434,15 @@ std::vector<volume_state> tell_volume_states(covey::context& ctx) {
     return all;
 }
 
+void job_volumes::add_result(std::shared_ptr<result> added) {
+    const std::lock_guard lock(m_mutex);
+    for (auto at = m_results.begin(); at != m_results.end();) {
+        const bool has_news = (*at)->is_done.is_set() && (!(*at)->failure.empty() || !(*at)->last_state.warning.empty());
+        at = (*at)->is_done.is_set() && (!has_news || m_results.size() > max_kept_results) ? m_results.erase(at) : std::next(at);
+    }
+    m_results.push_back(std::move(added));
+}
+
 std::list<std::shared_ptr<job_volumes::result>> job_volumes::results() const {
     const std::lock_guard lock(m_mutex);
     return m_results;
@@ -511,6 +472,7 @@ covey::task<std::string> job_volumes::take_step(std::string job, std::uint64_t t
 }
 
 covey::task<void> job_volumes::trim_cache() {
+    close_output_volumes();
     const std::function<void()> trim = [this] {
         m_cache.trim();
         m_kept.trim();

@@ -33,8 +33,10 @@ public:
     /// Keeps the files that the jobs of a killed daemon have left. Blocks.
     job_volumes(job_service& jobs, job_host& host, own_storage& storage);
 
-    /// A launch step: if the job has volumes or outputs, makes its workspace with them, and sets its companion.
+    /// A launch step: if the job has volumes, makes its workspace with them, and sets its companion.
     covey::task<void> mount(const job_spec& spec, const job_order& order, launch_options& launch, covey::scope& tasks);
+    /// The last launch step that sets the companion: has the results outside its volumes kept. It needs the workspace.
+    covey::task<void> keep_outputs(const job_spec& spec, const job_order& order, launch_options& launch);
     /// Ends the workers of that start, and returns why their files were not committed, or an empty text.
     covey::task<std::string> finish_workers(std::string job, std::uint64_t token);
     /// Returns why that has failed, or an empty text. `boot`: of this daemon when the ranks were assigned.
@@ -56,6 +58,8 @@ public:
 
 private:
     class share;
+    class outputs;
+    struct output_volume;
     /// What outlasts a share.
     struct result {
         std::string job;
@@ -79,6 +83,12 @@ private:
     /// Throws for a start that has found no room: a host_fault if another daemon might have that.
     covey::task<void> refuse_start(const job_spec& spec, no_room cause);
     std::list<std::shared_ptr<result>> results() const;
+    void add_result(std::shared_ptr<result> added);
+    /// A job ends with its main peer, so that must wait for the commits of the workers on other daemons. Returns the first failure.
+    /// `has_writes`: a lost daemon is one.
+    covey::task<std::string> finish_other_shares(std::string id, std::uint64_t token, bool has_writes);
+    std::shared_ptr<output_volume> output_volume_for(const std::string& key);
+    void close_output_volumes();
     std::string records_folder() const { return m_jobs.options().directory + "/mounted"; }
     /// Waits a while for a daemon that is away, so that the job does not use up its requeues at once.
     static covey::task<storage_site> locate_patiently(std::string name, bool creates,
@@ -89,6 +99,8 @@ private:
     /// Returns false if it may be tried again.
     covey::task<bool> recover_start(left_start* start, bool is_last_try);
     covey::task<void> apply_retentions();
+    /// Deletes the volume of a job that has not asked for one, unless somebody else has used it.
+    covey::task<void> expire(std::string name);
 
     job_service& m_jobs;
     job_host& m_host;
@@ -98,11 +110,12 @@ private:
     host_folders m_folders;
     covey::async_mutex m_recovering;  // guards the next
     std::vector<left_start> m_left;
-    std::chrono::milliseconds m_next_retention{};                          // only trim_cache uses it
-    mutable std::mutex m_mutex;                                            // guards the rest
-    std::map<std::string, std::weak_ptr<common_namespaces>> m_namespaces;  // by user
-    std::list<std::weak_ptr<share>> m_shares;                              // also those that have not started
-    std::list<std::shared_ptr<result>> m_results;                          // of the running shares, and the latest failed ones
+    std::chrono::milliseconds m_next_retention{};                            // only trim_cache uses it
+    mutable std::mutex m_mutex;                                              // guards the rest
+    std::map<std::string, std::weak_ptr<common_namespaces>> m_namespaces;    // by user
+    std::list<std::weak_ptr<share>> m_shares;                                // also those that have not started
+    std::map<std::string, std::shared_ptr<output_volume>> m_output_volumes;  // of arrays
+    std::list<std::shared_ptr<result>> m_results;                            // of the running shares, and the latest failed ones
 };
 
 }  // namespace peerd

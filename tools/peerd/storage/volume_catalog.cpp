@@ -6,6 +6,7 @@
 #include <peerd/common/observer.hpp>
 #include <peerd/hosting/host_faults.hpp>
 #include <peerd/jobs/job_service.hpp>
+#include <peerd/jobs/restored_access.hpp>
 #include <peerd/jobs/shares.hpp>
 #include <peerd/jobs/volume_mounts.hpp>
 #include <peerd/records/record_changes.hpp>
@@ -207,6 +208,42 @@ covey::task<storage_site> locate_volume(std::string name, bool creates) {
     throw covey::error(covey::errc::unreachable, "the record store did not confirm the volume " + name + "; try again");
 }
 
+covey::task<storage_site> locate_results(std::string name, bool may_move) {
+    auto& records = state_service<record_store>();
+    const storage_site own = co_await describe_own_storage(name);
+    if (own.has_storage && own.location.empty()) {
+        const std::string key = std::string(volume_records) + name;
+        const record stored = co_await records.get(key);
+        const std::optional<std::string> value = encode_volume_home(own);
+        if (stored.version == 0 || (may_move && decode_volume_home(stored.value).daemon != own.daemon)) {
+            storage_site home;
+            const covey::peer_id peer =
+                stored.version != 0 ? peer_of_daemon(records.daemons(), decode_volume_home(stored.value).daemon) : covey::peer_id();
+            if (peer) co_await ask_for_site(peer, name, home);
+            if (home.daemon == 0) co_await records.put(key, stored.version, value);
+        }
+    }
+    co_return co_await locate_volume(name, true);
+}
+
+covey::task<bool> may_have_volume(std::string name) {
+    const storage_site own = co_await describe_own_storage(name);
+    if (own.has_volume || !own.location.empty()) co_return own.has_volume;
+    const std::string key = std::string(volume_records) + name;
+    const record stored = co_await state_service<record_store>().get(key);
+    co_return stored.version != 0;
+}
+
+covey::task<void> erase_volume_records(std::string name, bool with_home) {
+    record_changes changes;
+    if (with_home) changes[std::string(volume_records) + name] = std::nullopt;
+    const std::string share = share_key(shared_kind::volume, name);
+    for (const std::string& key :
+         {share, suspended_prefix + share, std::string(retention_records) + name, expiry_records + name, lost_writers_prefix + name})
+        changes[key] = std::nullopt;
+    co_await overwrite_records(state_service<record_store>(), changes);
+}
+
 covey::task<std::vector<storage_site>> survey_storage(covey::context& ctx) {
     const caller who = require_submitter(ctx);
     auto& records = state_service<record_store>();
@@ -253,8 +290,7 @@ covey::task<std::vector<std::uint64_t>> read_volume_pins(record_store* records, 
     co_return pins;
 }
 
-covey::task<void> require_unused_volume(covey::context& ctx, std::string name, std::vector<std::string> mounted_by) {
-    const caller who = require_submitter(ctx);
+covey::task<void> refuse_volume_users(caller who, std::string name, std::vector<std::string> mounted_by) {
     name = who.own(name);
     const std::vector<volume_user> users = co_await read_volume_users(state_service<record_store>());
     const std::string start = "the volume " + who.shown(name) + " is used by ";
@@ -271,6 +307,10 @@ covey::task<void> require_unused_volume(covey::context& ctx, std::string name, s
     }
 }
 
+covey::task<void> require_unused_volume(covey::context& ctx, std::string name, std::vector<std::string> mounted_by) {
+    return refuse_volume_users(require_submitter(ctx), std::move(name), std::move(mounted_by));
+}
+
 covey::task<bool> forget_volume(covey::context& ctx, std::string name, daemon_id daemon) {
     const caller who = require_submitter(ctx);
     auto& records = state_service<record_store>();
@@ -278,14 +318,7 @@ covey::task<bool> forget_volume(covey::context& ctx, std::string name, daemon_id
     const std::string key = std::string(volume_records) + name;
     const record stored = co_await records.get(key);
     const bool forgets = stored.version != 0 && (daemon == 0 || decode_volume_home(stored.value).daemon == daemon);
-    record_changes changes;
-    if (forgets) changes[key] = std::nullopt;
-    if (forgets || (daemon != 0 && stored.version == 0)) {
-        changes[share_key(shared_kind::volume, name)] = std::nullopt;
-        changes[std::string(retention_records) + name] = std::nullopt;
-        changes[lost_writers_prefix + name] = std::nullopt;
-    }
-    if (!changes.empty()) co_await overwrite_records(records, changes);
+    if (forgets || (daemon != 0 && stored.version == 0)) co_await erase_volume_records(name, forgets);
     if (forgets && daemon == 0) audit(who, "volume forget", name);
     co_return forgets;
 }

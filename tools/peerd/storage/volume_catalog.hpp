@@ -2,6 +2,7 @@
 // never taken for a new one while that daemon is away.
 #pragma once
 
+#include <peerd/common/callers.hpp>
 #include <peerd/records/records.hpp>
 
 #include <covey/call/context.hpp>
@@ -31,6 +32,15 @@ std::vector<storage_site> distinct_storages(const std::vector<storage_site>& sit
 /// On a daemon: returns where the volume is. If it is nowhere, `creates` chooses a storage; otherwise the result's daemon is 0. Throws
 /// covey::errc::unreachable if it may be on a daemon that is away, and std::runtime_error if several storages have one of that name.
 covey::task<storage_site> locate_volume(std::string name, bool creates);
+/// The same for the volume of a job's results, which is created here without asking the other daemons. `may_move`: it is also created
+/// anew if its daemon is away.
+covey::task<storage_site> locate_results(std::string name, bool may_move);
+/// On a daemon: returns false if such a volume does not exist.
+covey::task<bool> may_have_volume(std::string name);
+/// On a daemon: throws std::runtime_error if a job, schedule or app uses the volume.
+covey::task<void> refuse_volume_users(caller who, std::string name, std::vector<std::string> mounted_by);
+/// On a daemon: removes the records of a volume that has been deleted.
+covey::task<void> erase_volume_records(std::string name, bool with_home);
 /// On a daemon: as find_volume_pins.
 covey::task<std::vector<std::uint64_t>> read_volume_pins(record_store* records, std::string name);
 

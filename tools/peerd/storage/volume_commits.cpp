@@ -1,7 +1,6 @@
 // The part of job_volumes that commits: while a job runs, jointly with other daemons, and at its end.
 #include <peerd/storage/volume_share.hpp>
 
-#include <peerd/bundles/named_files.hpp>
 #include <peerd/common/observer.hpp>
 #include <peerd/common/text.hpp>
 #include <peerd/jobs/job_ranks.hpp>
@@ -57,13 +56,15 @@ covey::task<void> job_volumes::share::run(std::shared_ptr<share> self) {
             self->log(first_failure);
         }
         co_await self->tell_of_growth();
-        const std::string output_failure = co_await self->commit_outputs();
-        if (first_failure.empty()) first_failure = output_failure;
-        if (self->m_leads && !self->m_is_alone && !self->m_commits_jointly) co_await self->finish_other_shares();
+        if (self->m_leads && !self->m_is_alone && !self->m_commits_jointly) {
+            const std::string of_others =
+                co_await self->m_owner.finish_other_shares(self->m_result->job, self->m_token, !self->m_writer->mounts.empty());
+            if (!of_others.empty()) self->log(of_others);
+            if (first_failure.empty()) first_failure = of_others;
+        }
         const std::function<void()> clean = [&self] {
             self->m_owner.m_folders.leave(self->m_writer);
             self->m_read_only.clear();
-            self->m_outputs.clear();
             self->m_placed.reset();
             self->m_workspace.reset();
         };
@@ -73,7 +74,8 @@ covey::task<void> job_volumes::share::run(std::shared_ptr<share> self) {
         self->log(first_failure);
     }
     if (!first_failure.empty()) self->m_result->add_loss(loss_kind::failed_commit, first_failure);
-    co_await self->record_losses();
+    const data_losses losses = self->m_result->losses_within(INT64_MAX);
+    if (first_failure.empty() && !losses.empty() && !is_replica_id(self->m_result->job)) first_failure = losses[0].cause;
     self->m_result->done_at = steady_ms();
     volume_state& last = self->m_result->last_state = self->state();
     {
@@ -97,7 +99,6 @@ covey::task<void> job_volumes::share::commit_while_running() {
             if (e.code() != covey::errc::timed_out) throw;
         }
         co_await commit_once(host_folders::occasion::period, folder_clock::now() - wait);
-        co_await record_losses();
     }
 }
 
@@ -176,62 +177,6 @@ covey::task<void> job_volumes::share::free_spare_file() {
     co_await covey::blocking(free_spare);
 }
 
-/// Tells of the outputs that are missing, and of those that this start has not made. They may be wanted, so they stay.
-void job_volumes::share::compare_outputs() {
-    const bool is_task = is_batch_id(m_result->job);
-    const auto tell = [this](const char* kind, const std::string& cause) {
-        log("warning: " + cause);
-        if (m_may_commit_last) m_result->add_loss(kind, cause);
-    };
-    for (const auto& each : m_output_paths) {
-        if (!m_has_main || each.first == "." || m_outputs.back().value().committed().contains(each.first)) continue;
-        const std::string cause =
-            "--output " + each.first + " is not in the working directory" + (is_task ? " of a task" : "") + ", outside its volumes";
-        m_is_alone ? tell(loss_kind::missing_output, cause) : log("warning: " + cause);  // another daemon may have it
-    }
-    const mounted_volume& own = m_outputs.front().value();
-    std::erase_if(m_earlier_outputs, [&own](const std::string& path) { return own.committed().contains(path); });
-    if (m_earlier_outputs.empty()) return;
-    tell(loss_kind::stale_output, "the volume " + without_owner(own.how().name) +
-                                      " also has files of an earlier start, which this one has not " +
-                                      (m_is_alone ? "written: " : "written on its first daemon: ") + list_of_names(m_earlier_outputs, 5));
-}
-
-/// Returns why that has failed, or an empty text.
-covey::task<std::string> job_volumes::share::commit_outputs() {
-    if (m_outputs.empty()) co_return std::string();
-    for (std::optional<mounted_volume>& each : m_outputs) {
-        std::string failure = co_await each.value().commit({.is_still = true, .is_patient = true});
-        if (failure.empty()) continue;
-        const std::function<void()> keep = [&] { failure = m_owner.m_folders.keep_files(m_result->job, each.value(), failure); };
-        co_await covey::blocking(keep);
-        log(failure);
-        co_return failure;
-    }
-    mounted_volume& outputs = m_outputs.back().value();
-    compare_outputs();
-    for (const auto& [path, entry] : outputs.committed()) {
-        if (!entry || entry->kind != volumes::entry_kind::link || (entry->target.starts_with('/') && !m_output_paths.contains(path)))
-            continue;
-        if (!outputs.store().files().contains(volumes::resolve_links(outputs.store().files(), path).value_or("")))
-            warn_of_link("the output " + path + " is a link to a file that is not kept; name that with --output too");
-    }
-    if (outputs.committed().empty()) co_return std::string();
-    const std::string merged = without_owner(outputs.how().name), own = without_owner(m_outputs.front().value().how().name);
-    log(own == merged ? "the output is kept; fetch it with: peerd volume get " + own
-                      : "the output is kept, in a folder for each task; fetch it with: peerd volume get " + own);
-    if (own == merged && !m_is_alone && !m_replaced_outputs.empty()) {
-        const std::string cause =
-            "this replaces files that another daemon or an earlier start has put in " + merged + "; its history has those";
-        log("warning: " + cause);
-        m_result->add_loss(loss_kind::replaced_file, cause);
-    }
-    if (own != merged && m_replaced_outputs.contains(outputs.how().name) && m_replaced_outputs.size() == 1) {
-        const std::string cause = "tasks replace each other's files in " + merged + "; only " + own + " has them all";
-        log(cause);
-        m_result->add_loss(loss_kind::replaced_file, cause);
-    }
-    co_return std::string();
 }
 
 /// For ranks that have not succeeded. Returns why they must not commit, or an empty text.
@@ -280,27 +225,23 @@ covey::task<void> job_volumes::share::ask_share(const job_share& which, rank_com
     if (!failure.empty() && first_failure.empty()) first_failure = "daemon " + which.name + ": " + failure;
 }
 
-/// A job ends with its main peer, so that must wait for the commits of the workers on other daemons.
-covey::task<void> job_volumes::share::finish_other_shares() {
-    const record_store& records = m_owner.m_jobs.records();
-    const std::optional<job_record> job = co_await m_owner.m_jobs.find(m_result->job);
-    if (!job || job->token != m_result->token) co_return;
+covey::task<std::string> job_volumes::finish_other_shares(std::string id, std::uint64_t token, bool has_writes) {
+    const record_store& records = m_jobs.records();
+    const std::optional<job_record> job = co_await m_jobs.find(id);
+    std::string first_failure;
+    if (!job || job->token != token) co_return first_failure;
     for (const job_share& other : job->shares) {
         if (other.daemon == records.id()) continue;
         const covey::peer_id peer = peer_of_daemon(records.daemons(), other.daemon);
-        std::optional<std::string> failure;
+        std::string failure = has_writes ? "that daemon is lost, with what the workers there wrote since their last commit" : "";
         try {
-            if (peer) failure = co_await covey::remote(covey::on(peer, {.deadline = 24h}), finish_volumes, m_result->job, m_result->token);
+            if (peer) failure = co_await covey::remote(covey::on(peer, {.deadline = 24h}), finish_volumes, id, token);
         } catch (const covey::error&) {
             // Its host is lost or cut off.
         }
-        if (!failure) {
-            const std::string cause = "daemon " + other.name + " is lost, with what the workers there wrote since their last commit";
-            log("warning: " + cause);
-            m_result->add_loss(loss_kind::unconfirmed, cause);
-        }
-        if (failure && !failure->empty() && m_result->failure.empty()) m_result->failure = "on " + other.name + ": " + *failure;
+        if (!failure.empty() && first_failure.empty()) first_failure = "on " + other.name + ": " + failure;
     }
+    co_return first_failure;
 }
 
 }  // namespace peerd

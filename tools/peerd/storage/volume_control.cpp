@@ -3,6 +3,7 @@
 
 #include <peerd/apps/app_service.hpp>
 #include <peerd/common/failure.hpp>
+#include <peerd/hosting/host_faults.hpp>
 #include <peerd/storage/volume_share.hpp>
 
 #include <covey/call/expose.hpp>
@@ -39,13 +40,6 @@ data_losses job_volumes::result::losses_within(std::int64_t max_age_ms) const {
         if (const std::int64_t age = (steady_ms() - at).count(); age <= max_age_ms) found.emplace_back(loss).age_ms = age;
     }
     return found;
-}
-
-covey::task<void> job_volumes::share::record_losses() {
-    data_losses all = m_result->losses_within(INT64_MAX);
-    const std::uint64_t latest = all.empty() ? 0 : all.back().id;
-    if (std::exchange(m_recorded_loss, latest) == latest && !m_has_ended.is_set()) all.clear();
-    return m_owner.m_jobs.add_losses(m_result->job, std::move(all));
 }
 
 void job_volumes::share::retire() {
@@ -98,7 +92,6 @@ covey::task<void> job_volumes::share::commit_now(volume_answer* answer, bool rel
     }
 }
 
-/// An app that does not answer has its last commit in the volume all the same.
 covey::task<void> job_volumes::share::catch_up_with_apps() {
     std::set<std::string> names;
     for (const volume_mount& each : m_mounts) {
@@ -127,10 +120,8 @@ covey::task<void> job_volumes::share::catch_up_with_apps() {
         } catch (const std::exception&) {
             // It is lost or cut off.
         }
-        if (answer.failure.empty()) continue;
-        const std::string line = "this job may lack an app's last writes to the volume " + each.second + ": " + answer.failure;
-        m_result->add_loss(loss_kind::unconfirmed, line);
-        warn(line);
+        if (!answer.failure.empty())
+            throw host_fault("an app has not committed its last writes to the volume " + each.second + ": " + answer.failure);
     }
 }
 

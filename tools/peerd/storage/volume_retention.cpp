@@ -20,6 +20,8 @@ namespace {
 
 /// A record is this line, and a line with the count and the seconds.
 constexpr std::string_view retention_header = "covey-retention 1";
+/// A record is this line, and a line with the time in milliseconds since 1970.
+constexpr std::string_view expiry_header = "covey-expiry 1\n";
 
 volume_retention decode_retention(const std::string& value) {
     std::istringstream in(value);
@@ -37,6 +39,41 @@ covey::task<std::optional<volume_retention>> read_retention(std::string name) {
     const record stored = co_await state_service<record_store>().get(key);
     if (stored.version == 0) co_return std::nullopt;
     co_return decode_retention(stored.value);
+}
+
+covey::task<void> set_expiry(std::string name, bool expires, bool is_new) {
+    auto& records = state_service<record_store>();
+    const std::string key = expiry_records + name;
+    const record stored = co_await records.get(key);
+    std::optional<std::string> value;
+    if (expires)
+        value = std::string(expiry_header) + std::to_string(wall_clock_ms() + lifetime_of_results / std::chrono::milliseconds(1)) + "\n";
+    if (stored.version != 0 || (expires && is_new)) co_await records.put(key, stored.version, value);
+}
+
+covey::task<void> job_volumes::expire(std::string name) {
+    const storage_site site = co_await locate_volume(name, false);
+    if (site.daemon == 0) co_return co_await erase_volume_records(name, false);
+    volumes::volume_store volume = open_volume(site, name, {});
+    const covey::storage::store storage = volume.storage();
+    const bool is_deleting = co_await storage.exists(volumes::deleting_key);
+    if (!is_deleting) {
+        co_await volume.refresh();
+        const std::string job = with_owner(owner_in(name), without_owner(name).substr(std::string_view("output-").size()));
+        if (volume.version() != 0 && volume.latest().note.by != "job " + job) co_return co_await set_expiry(name, false, false);
+        const std::optional<job_record> maker = co_await m_jobs.find(job);
+        if (maker && !maker->has_ended()) co_return;
+        const caller administrator;
+        const std::vector<std::string> none;
+        co_await refuse_volume_users(administrator, name, none);
+        co_await storage.create(volumes::deleting_key, covey::bytes_view());
+    }
+    const std::vector<std::string> keys = co_await storage.list();
+    for (const std::string& each : keys) {
+        if (each != volumes::deleting_key) co_await storage.remove(each);
+    }
+    co_await storage.remove(volumes::deleting_key);
+    co_await erase_volume_records(name, true);
 }
 
 covey::task<void> job_volumes::apply_retention(std::string name, volume_retention rule) {
@@ -61,12 +98,16 @@ covey::task<void> job_volumes::apply_retentions() {
     constexpr int max_waits = 50;  // for the election that follows a start
     for (int i = 0; i < max_waits && !m_jobs.records().status().leader; ++i) co_await covey::schedule_after(std::chrono::milliseconds(200));
     if (!m_jobs.records().status().is_leader || steady_ms() < m_next_retention) co_return;
-    const std::string prefix(retention_records);
-    const record_map all = co_await m_jobs.records().list(prefix);
+    record_request request;
+    request.prefixes = {std::string(retention_records), expiry_records};
+    const record_result all = co_await m_jobs.records().execute(request);
     m_next_retention = steady_ms() + std::chrono::hours(1);
-    for (const auto& each : all) {
-        const std::string name = each.first.substr(prefix.size());
+    for (const auto& each : all.records) {
+        const std::string name = each.first.substr(each.first.find('/') + 1), &value = each.second.value;
         try {
+            if (value.starts_with(expiry_header) && std::stoll(value.substr(expiry_header.size())) <= wall_clock_ms())
+                co_await expire(name);
+            if (each.first.starts_with(expiry_records)) continue;
             co_await apply_retention(name, decode_retention(each.second.value));
         } catch (const std::exception& e) {
             std::fprintf(stderr, "peerd: warning: cannot apply the retention of the volume %s: %s\n", name.c_str(), words_of(e).c_str());
@@ -84,6 +125,7 @@ covey::task<std::optional<volume_retention>> retain_volume(covey::context& ctx, 
     record_changes changes;
     std::optional<std::string>& value = changes[std::string(retention_records) + name];
     if (wanted) value = std::string(retention_header) + "\n" + std::to_string(wanted->keep) + " " + std::to_string(wanted->age_s) + "\n";
+    changes[expiry_records + name] = std::nullopt;
     co_await overwrite_records(state_service<record_store>(), changes);
     audit(who, "volume retain", name);
     if (wanted) co_await state_service<job_volumes>().apply_retention(name, *wanted);

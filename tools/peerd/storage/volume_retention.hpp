@@ -11,6 +11,7 @@
 namespace peerd {
 
 inline constexpr std::string_view retention_records = "volume-retention/";
+inline constexpr const char* expiry_records = "volume-expiry/";
 
 /// A version stays if either field asks for it. Sent in calls.
 struct volume_retention {
@@ -20,9 +21,12 @@ struct volume_retention {
 
 /// On a daemon.
 covey::task<std::optional<volume_retention>> read_retention(std::string name);
+/// On a daemon, for the volume of a job's results. If it `expires`, it is deleted after `lifetime_of_results`, unless it is not new and
+/// has been kept.
+covey::task<void> set_expiry(std::string name, bool expires, bool is_new);
 
 /// A remote function that needs the deploy role, or is limited to a user's own volumes. If `sets`, it replaces the retention with
-/// `wanted`, and applies it. Returns the one that the volume now has.
+/// `wanted`, ends its expiry, and applies it. Returns the one that the volume now has.
 covey::task<std::optional<volume_retention>> retain_volume(covey::context& ctx, std::string name, std::optional<volume_retention> wanted,
                                                            bool sets);
 

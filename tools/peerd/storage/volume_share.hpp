@@ -1,4 +1,4 @@
-// The volumes and outputs of one start of a job on this daemon. Only job_volumes uses it.
+// The volumes of one start of a job on this daemon. Only job_volumes uses it.
 #pragma once
 
 #include <peerd/jobs/volume_mounts.hpp>
@@ -51,11 +51,9 @@ private:
     void keep_records();
     /// `folder`: the one that will have it, or null.
     covey::task<void> make_volume(std::optional<mounted_volume>* to, volume_mount how, const job_spec* spec, const host_folder* folder);
-    covey::task<void> add_outputs(const job_spec& spec);
     job_roots roots() const;
     void log(std::string line);
     void warn(const std::string& line);
-    void warn_of_link(const std::string& line);
     void set_waiting(std::string what);
 
     // In volume_commits.cpp.
@@ -66,20 +64,15 @@ private:
     covey::task<std::string> find_forbidden_write();
     covey::task<void> free_spare_file();
     covey::task<void> tell_of_growth();
-    covey::task<std::string> commit_outputs();
-    void compare_outputs();
     covey::task<std::string> agree_on_last_commit();
     covey::task<std::string> ask_shares(rank_commit_step step);
     covey::task<void> ask_share(const job_share& which, rank_commit_step step, std::string& first_failure);
-    covey::task<void> finish_other_shares();
 
     // In volume_control.cpp.
     /// Returns why that has failed, or an empty text.
     covey::task<std::string> reload_in_place(volume_answer* answer);
     /// Makes the job start from all that the apps have written to its read-only volumes.
     covey::task<void> catch_up_with_apps();
-    /// Adds them to the job's record.
-    covey::task<void> record_losses();
 
     job_volumes& m_owner;
     covey::scope& m_tasks;
@@ -96,19 +89,15 @@ private:
     // These do not change once it has started.
     std::atomic<bool> m_has_started{false};
     std::string m_folder;  // of the workspace
-    std::map<std::string, std::uint64_t> m_output_paths;
-    std::vector<std::string> m_earlier_outputs;  // the files that earlier starts have put in the first of m_outputs
 
     std::atomic<bool> m_may_commit_last{false};
     covey::event m_has_ended;
-    std::uint64_t m_recorded_loss = 0;  // the id of the latest; only `run` uses it
 
     covey::async_mutex m_round;  // guards this group once it has started, and keeps the steps of two joint commits apart
     std::shared_ptr<workspace> m_workspace;
     std::shared_ptr<const placed_volumes> m_placed;
-    std::list<std::optional<mounted_volume>> m_read_only, m_outputs;  // the second has at most one, or two in a batch
-    std::set<std::string> m_replaced_outputs;                         // the volumes in which those have replaced files
-    covey::async_mutex m_stepping;                                    // keeps the steps that another daemon orders from the last commit
+    std::list<std::optional<mounted_volume>> m_read_only;
+    covey::async_mutex m_stepping;  // keeps the steps that another daemon orders from the last commit
 
     mutable std::mutex m_state_mutex;    // guards the rest
     mounted_volume::logger m_early_log;  // until the processes start

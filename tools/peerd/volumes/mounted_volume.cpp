@@ -298,7 +298,6 @@ void mounted_volume::inspect_changes(const volumes::file_changes& staged) {
         return was_copy;
     });
     if (conflicts.empty()) return;
-    if (m_around.on_replaced) return m_around.on_replaced();
     const auto unequal = std::ranges::find_if(conflicts, [&](const std::string& path) {
         const auto own = staged.find(path);
         return own == staged.end() || !is_in_volume(path, own->second);

@@ -27,10 +27,7 @@ class Program(NamedTuple):
 class Loss(NamedTuple):
     """Only that of an app has an `id` and an age."""
 
-    kind: Literal[
-        "failed_commit", "replaced_file", "dropped_output", "unconfirmed", "unseen_commit", "discarded_files", "missing_output",
-        "stale_output", "dangling_link", "stopped_processes", "other_files",
-    ]
+    kind: Literal["failed_commit", "unconfirmed", "dangling_link"]
     cause: str
     id: str = ""
     age_s: float = 0
@@ -40,7 +37,6 @@ class JobState(NamedTuple):
     state: str
     exit_code: int | None
     reason: str
-    losses: list[Loss]
 
 
 class Commit(NamedTuple):
@@ -141,7 +137,7 @@ class Client:
     def wait_for_job(self, id: str, state: Literal["queued", "running", "ended"] = "ended", timeout: float | None = None) -> JobState:
         """Returns once it has reached or passed that state. Raises TimedOutError."""
         job = self._ask("job.wait", name=id, state=state, timeout=None if timeout is None else min(float(timeout), 1e9))
-        return JobState(job["state"], job["exit_code"], job["reason"], _losses_in(job.get("losses", ())))
+        return JobState(job["state"], job["exit_code"], job["reason"])
 
     def job_log(self, id: str) -> str:
         return str(self._ask("job.logs", True, name=id))

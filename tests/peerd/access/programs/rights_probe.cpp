@@ -6,12 +6,12 @@
 #include <peerd/access/rights.hpp>
 #include <peerd/apps/app_host.hpp>
 #include <peerd/apps/app_logs.hpp>
-#include <peerd/apps/schedule_options.hpp>
 #include <peerd/apps/schedules.hpp>
 #include <peerd/apps/secrets.hpp>
 #include <peerd/attach/channel.hpp>
 #include <peerd/jobs/job_client.hpp>
 #include <peerd/jobs/kept_logs.hpp>
+#include <peerd/jobs/restored_access.hpp>
 #include <peerd/jobs/shares.hpp>
 #include <peerd/observe/job_relay.hpp>
 #include <peerd/observe/view_service.hpp>
@@ -166,7 +166,9 @@ struct probe {
         use("peerd::control_volumes", control_volumes, volume_order{volume_action::commit, mine});
         use("peerd::ask_about_function", ask_about_function, mine, std::string(R"({"verb":"notes"})"));
         use("peerd::submit_job", submit_job, spec, true);
-        use("peerd::tell_schedule_options", tell_schedule_options, mine);
+        use("peerd::tell_stored_request", tell_stored_request, mine, true);
+        use("peerd::pause_schedule", pause_schedule, mine, false);
+        use("peerd::confirm_restored", confirm_restored, std::vector<std::string>(1, mine), false);
         use("peerd::add_schedule", add_schedule, mine, schedule_rule(), spec);
         use("peerd::run_schedule", run_schedule, mine, std::string(), true);
         use("peerd::roll_app", roll_app, app_request{mine, {}, {}, {}});
@@ -174,6 +176,7 @@ struct probe {
         use("peerd::set_secret", set_secret, mine, std::string("value"));
         use("peerd::set_share", set_share, shared_kind::secret, mine, std::string("bob"), share_access::read);
         use("peerd::stop_job", stop_job, mine, std::string());
+        use("peerd::forget_job", forget_job, mine);
         use("peerd::forget_volume", forget_volume, mine, daemon_id{0});
         use("peerd::remove_app", remove_app, mine);
         use("peerd::remove_schedule", remove_schedule, mine);

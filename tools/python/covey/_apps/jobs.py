@@ -36,25 +36,15 @@ class Job:
         return self._cluster().wait_for_job(self.id, "queued").state
 
     def wait(self, timeout: float | None = None) -> int:
-        """Returns its exit code once it has ended, and warns of its `losses`. Raises TimeoutError after `timeout` seconds; it goes on."""
+        """Returns its exit code once it has ended. Raises TimeoutError after `timeout` seconds; it goes on."""
         try:
             ended = self._cluster().wait_for_job(self.id, "ended", timeout)
         except TimedOutError:
             if timeout is None:
                 raise
             raise TimeoutError(f"the job {self.id} has not ended within {timeout} s") from None
-        for each in ended.losses:
-            warn(f"job {self.id}: {each.cause}")
         assert ended.exit_code is not None
         return ended.exit_code
-
-    def losses(self) -> list[tuple[str, str]]:
-        """Returns the kind and cause of each loss so far.
-
-        The kinds are "failed_commit", "replaced_file", "unseen_commit", "dropped_output", "discarded_files", "missing_output",
-        "stale_output", "dangling_link", "stopped_processes", "other_files" and "unconfirmed".
-        """
-        return [(each.kind, each.cause) for each in self._cluster().wait_for_job(self.id, "queued").losses]
 
     def commit(self) -> None:
         """Returns when its volumes have what it has written so far, or raises `covey.CommitError`. It must be running, and goes on."""
@@ -96,12 +86,14 @@ def submit(
     time_limit: float | None = None,
     exclude: Sequence[str] = (),
     env_file: str | os.PathLike[str] | None = None,
+    helpers: bool = False,
 ) -> Job:
     """Submits a job to the login's cluster, as `peerd submit --detach` does.
 
     Args:
         command: The program or script, and its arguments.
-        id: If a job has this ID, it is returned and nothing runs. By default it is random.
+        id: If the same request has made a job with this ID, that is returned and nothing runs. Another is refused.
+            By default it is random.
         image: Its environment.
         cpus: The CPUs to reserve.
         gpus: Its GPUs.
@@ -118,6 +110,7 @@ def submit(
         time_limit: The seconds after which each start is stopped, with exit code 124.
         exclude: Lines as in .gitignore, which keep back files of `working_dir` and files that the arguments name.
         env_file: A .env file with further variables, which outrank those of `image`, and which `env` outranks.
+        helpers: Processes that still run when the program succeeds may be stopped, without failing the job.
 
     Raises:
         covey.Error: There is no cluster, the image cannot be built, or the job is refused.
@@ -138,6 +131,7 @@ def submit(
         "exclude": [exclude] if isinstance(exclude, str) else list(exclude),
         "env-file": None if env_file is None else os.fspath(env_file),
         "max-restarts": check_count("restarts", restarts, 0, 1_000_000),
+        "helpers": helpers,
         "id": None if id is None else Job(id).id,
         "working-dir": None if working_dir is None else os.fspath(working_dir),
         "time-limit": None if time_limit is None else check_seconds("time_limit", time_limit),
