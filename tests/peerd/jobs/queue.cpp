@@ -405,7 +405,7 @@ private:
             const bool ends = each.phase == job_phase::running && !is_replica_id(each.spec.id);
             if (!ends || now_ms - each.started_ms < std::stoi(each.spec.argv.at(0)) * step_ms) continue;
             report_end(each);
-            if (is_batch_id(each.spec.id)) hosts[each.shares[0].daemon - 1].attempts.back().key = encode_task_results({0});
+            if (is_batch_id(each.spec.id)) hosts[each.shares[0].daemon - 1].attempts.back().key = encode_batch_outcome({{0}, true});
         }
         for (int plans = 0; plan(); ++plans) REQUIRE(plans < 20);
         m_jobs = decode_jobs(active);

@@ -34,7 +34,7 @@ struct shared_scene {
     }
     void report(const job_record& job, outcome state, int code, const std::vector<int>& codes = {}) {
         hosts[job.shares.at(0).daemon - 1].attempts.push_back(
-            {job.spec.id, job.token, state, code, "it ended", {}, encode_task_results(codes)});
+            {job.spec.id, job.token, state, code, "it ended", {}, encode_batch_outcome({codes, true})});
     }
     void plan() {
         for (const host_report& host : hosts) scheduler->hear(host, std::chrono::milliseconds(now_ms));
@@ -97,11 +97,12 @@ TEST_CASE("output belongs to its task however the pipe cuts it") {
         std::map<std::uint32_t, std::string> expected, found;
         std::vector<int> codes;
         std::string stream;
+        const bool has_time_left = seed % 2 == 0;
         for (std::uint32_t task = 5; task < 25; ++task) {
             std::string text;
             for (auto left = random() % 10; left != 0; --left) text += "\0367a\n"[random() % 4];
             codes.push_back(static_cast<int>(random() % 256));
-            stream += text + "\03677:" + std::to_string(1000 + codes.back());
+            stream += text + "\03677:" + std::to_string((task < 24 ? 1000 : has_time_left ? 3000 : 2000) + codes.back());
             if (!text.empty()) expected[task] = text.ends_with('\n') ? text : text + "\n";
         }
         for (std::size_t at = 0, size = 0; at < stream.size(); at += size) {
@@ -110,7 +111,9 @@ TEST_CASE("output belongs to its task however the pipe cuts it") {
                 found[each.peer] += each.text;
         }
         REQUIRE(found == expected);
-        REQUIRE(batch.exit_codes() == codes);
+        const batch_outcome reported = decode_batch_outcome(encode_batch_outcome(batch.outcome()));
+        REQUIRE(reported.exit_codes == codes);
+        REQUIRE(reported.has_time_left == has_time_left);
     }
 }
 

@@ -53,19 +53,22 @@ void note_unfinished_batch(job_record& array, const job_record& batch, std::int6
     ++array.requeues;
 }
 
-std::uint64_t next_batch_size(std::uint64_t given, std::uint64_t ended, std::int64_t duration_ms) {
-    if (ended == given && duration_ms < batch_time_ms) return std::min(8 * given, max_batch_tasks);
+std::uint64_t next_batch_size(std::uint64_t given, const batch_outcome& outcome) {
+    const std::uint64_t ended = outcome.exit_codes.size();
+    if (ended == given && outcome.has_time_left) return std::min(8 * given, max_batch_tasks);
     return ended <= 1 ? 1 : std::min(ended + ended / 2, max_batch_tasks);
 }
 
 }  // namespace
 
-std::string encode_task_results(const std::vector<int>& exit_codes) { return {exit_codes.begin(), exit_codes.end()}; }
+std::string encode_batch_outcome(const batch_outcome& outcome) {
+    return std::string(outcome.exit_codes.begin(), outcome.exit_codes.end()) + (outcome.has_time_left ? '+' : '-');
+}
 
-std::vector<int> decode_task_results(std::string_view text) {
-    std::vector<int> codes;
-    for (const char each : text) codes.push_back(static_cast<unsigned char>(each));
-    return codes;
+batch_outcome decode_batch_outcome(std::string_view text) {
+    batch_outcome outcome{.exit_codes = {}, .has_time_left = text.ends_with('+')};
+    for (const char each : text.substr(0, text.size() - 1)) outcome.exit_codes.push_back(static_cast<unsigned char>(each));
+    return outcome;
 }
 
 void check_array(const job_spec& spec) {
@@ -167,16 +170,16 @@ job_record make_batch(job_record& array) {
     return batch;
 }
 
-void end_batch(job_record& array, const job_record& batch, const std::optional<std::vector<int>>& exit_codes, std::int64_t wall_ms) {
+void end_batch(job_record& array, const job_record& batch, const std::optional<batch_outcome>& outcome, std::int64_t wall_ms) {
     array_settings& own = array.spec.settings.array;
     job_progress& progress = array.spec.settings.progress;
     const std::vector<std::uint32_t> tasks = tasks_in(batch.spec.settings.array.batch).numbers();
     task_set waiting = tasks_in(own.waiting_tasks), failed = tasks_in(own.failed_tasks);
-    std::vector<int> codes = exit_codes.value_or(std::vector<int>());
+    std::vector<int> codes = outcome.value_or(batch_outcome()).exit_codes;
     const std::size_t reported = codes.size();
     // The batch has ended during a task, as at the time limit.
-    if (exit_codes && batch.phase != job_phase::succeeded && batch.phase != job_phase::stopped) codes.push_back(batch.exit_code);
-    if (exit_codes && batch.phase == job_phase::succeeded && codes.empty()) codes.push_back(1);
+    if (outcome && batch.phase != job_phase::succeeded && batch.phase != job_phase::stopped) codes.push_back(batch.exit_code);
+    if (outcome && batch.phase == job_phase::succeeded && codes.empty()) codes.push_back(1);
     for (std::size_t i = 0; i < tasks.size(); ++i) {
         const std::uint32_t task = tasks[i];
         if (i >= codes.size() || (codes[i] != 0 && own.retries[task]++ < array.spec.max_restarts)) {
@@ -200,10 +203,10 @@ void end_batch(job_record& array, const job_record& batch, const std::optional<s
     add_batch_usage(array, batch, wall_ms);
     if (failed.range_count() > max_failed_ranges || (!waiting.empty() && own.max_failures && own.failed >= own.max_failures))
         abort_array(array, "too many tasks have failed; the first was " + progress.first_failure.value_or(""), 1);
-    if (exit_codes) {
+    if (outcome) {
         progress.refusals.reset();
         array.requeues = 0;
-        own.batch_size = next_batch_size(tasks.size(), reported, wall_ms - batch.started_ms);
+        own.batch_size = next_batch_size(tasks.size(), *outcome);
     } else if (batch.phase == job_phase::failed) {
         abort_array(array, batch.reason, batch.exit_code);
     } else if (batch.phase == job_phase::queued) {

@@ -15,10 +15,14 @@ namespace peerd {
 /// After this time a batch starts no further task.
 inline constexpr std::int64_t batch_time_ms = 1000;
 
-/// The exit codes of a batch's first tasks. A daemon reports them as the key of its attempt. @{
-std::string encode_task_results(const std::vector<int>& exit_codes);
-std::vector<int> decode_task_results(std::string_view text);
-/// @}
+/// A daemon reports it as the key of its attempt.
+struct batch_outcome {
+    std::vector<int> exit_codes;  ///< of the batch's first tasks
+    bool has_time_left = false;   ///< its last task has ended within batch_time_ms; mounts and commits do not count
+};
+
+std::string encode_batch_outcome(const batch_outcome& outcome);
+batch_outcome decode_batch_outcome(std::string_view text);
 
 /// Throws std::runtime_error for an array that cannot be run.
 void check_array(const job_spec& spec);
@@ -34,8 +38,8 @@ task_set unfinished_tasks(const job_spec& array);
 void release_tasks(job_record& array, const task_set& pending, const task_set& failed);
 /// Moves waiting tasks into a new job that is queued.
 job_record make_batch(job_record& array);
-/// Takes the outcome of a batch that no longer runs. `exit_codes`: nothing if its daemon was lost or has refused it.
-void end_batch(job_record& array, const job_record& batch, const std::optional<std::vector<int>>& exit_codes, std::int64_t wall_ms);
+/// Takes the outcome of a batch that no longer runs. `outcome`: nothing if its daemon was lost or has refused it.
+void end_batch(job_record& array, const job_record& batch, const std::optional<batch_outcome>& outcome, std::int64_t wall_ms);
 /// For an array with a batch that runs. The reason stays while it names a daemon that the array avoids.
 void clear_array_reason(job_record& array);
 /// Ends the array if no batch runs and none will.

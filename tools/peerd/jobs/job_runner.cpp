@@ -194,7 +194,7 @@ void job_runner::settle(attempt& each, attempt_outcome state, int exit_code, std
         reason = time_limit_reason(each.assignment.spec);
     }
     check_journal(each);
-    if (each.batch) each.report.key = encode_task_results(each.batch->exit_codes());
+    if (each.batch) each.report.key = encode_batch_outcome(each.batch->outcome());
     each.report.state = m_is_closing ? attempt_outcome::lost : state;
     each.report.exit_code = exit_code;
     each.report.reason = m_is_closing ? "daemon " + m_setup.identity.name + " shut down" : std::move(reason);

@@ -320,10 +320,10 @@ void job_scheduler::follow_arrays(std::vector<job_record>& jobs, std::int64_t wa
     for (job_record& batch : jobs) {
         if (!is_batch_id(batch.spec.id) || batch.phase == job_phase::running) continue;
         const attempt_report* const attempt = batch.shares.empty() ? nullptr : attempt_on(batch.shares[0].daemon, batch);
-        std::optional<std::vector<int>> exit_codes;
-        if (attempt != nullptr && attempt->state == attempt_report::outcome::exited) exit_codes = decode_task_results(attempt->key);
+        std::optional<batch_outcome> outcome;
+        if (attempt != nullptr && attempt->state == attempt_report::outcome::exited) outcome = decode_batch_outcome(attempt->key);
         if (const auto array = arrays.find(array_of_batch(batch.spec.id)); array != arrays.end())
-            end_batch(*array->second, batch, exit_codes, wall_ms);
+            end_batch(*array->second, batch, outcome, wall_ms);
         batch.phase = job_phase::stopped;
     }
     for (job_record& batch : jobs) {

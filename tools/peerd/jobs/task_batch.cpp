@@ -1,7 +1,6 @@
 #include <peerd/jobs/task_batch.hpp>
 
 #include <peerd/bundles/starter.hpp>
-#include <peerd/jobs/job_arrays.hpp>
 #include <peerd/records/record_store.hpp>
 
 #include <algorithm>
@@ -13,7 +12,8 @@ namespace peerd {
 namespace {
 
 constexpr char mark_start = '\036';
-/// The exit code follows a mark as four characters: a thousand more than it is, or two thousand if no task follows.
+/// The exit code follows a mark as four characters: a thousand more than it is, two thousand if no task follows, and three
+/// thousand if the batch has run all its tasks and has time left.
 constexpr std::size_t mark_digits = 4;
 constexpr std::size_t max_batch_line_bytes = std::size_t{256} << 10;
 
@@ -101,8 +101,9 @@ void task_batch::wrap(program& what, const std::string& folder_check) const {
         "while [ $# != 0 ] && [ $covey_now -lt $covey_end ]; do\n" + "export COVEY_TASK=$1 COVEY_JOB_INSTANCE=$covey_job.$1; shift\n" +
         (has_lines ? "COVEY_TASK_LINE=$1; export COVEY_TASK_LINE; shift\n" : "") + (exports.empty() ? "" : "export" + exports + "\n") +
         "[ -n \"$covey_stop\" ] || " + command + "\ncovey_code=$(($? + 1000)); [ -z \"$covey_stop\" ] || exit 143\n" + may_go_on +
-        " && covey_is_clean || covey_code=$((covey_code + 1000))\n" + mark + "; " + mark + " >&2\n" +
-        "[ $covey_code -lt 2000 ] || break\nexport " + quiet_starter_variable + "=1\n" + clock + "done";
+        " && covey_is_clean || covey_code=$((covey_code + 1000))\n" + clock +
+        "[ $# != 0 ] || [ $covey_now -ge $covey_end ] || covey_code=$((covey_code + 1000))\n" + mark + "; " + mark + " >&2\n" +
+        "[ $covey_code -lt 2000 ] || break\nexport " + quiet_starter_variable + "=1\ndone";
     what.adopts_orphans = true;
     what.file.clear();
     what.argv = {"/bin/sh", "-c", script, "peerd task"};
@@ -159,6 +160,7 @@ std::vector<happening> task_batch::filter(happening what) {
             const int number = std::atoi(std::string(rest.substr(m_mark.size())).c_str());
             end_task(is_error, std::clamp(number % 1000, 0, 255), all);
             m_streams.at(is_error ? 1 : 0).is_after_last = number >= 2000;
+            m_has_time_left = m_has_time_left || number >= 3000;
             begin = at += rest.size();
         }
     }
@@ -166,9 +168,9 @@ std::vector<happening> task_batch::filter(happening what) {
     return all;
 }
 
-std::vector<int> task_batch::exit_codes() const {
+batch_outcome task_batch::outcome() const {
     const std::lock_guard lock(m_mutex);
-    return m_exit_codes;
+    return {m_exit_codes, m_has_time_left};
 }
 
 std::chrono::milliseconds task_batch::last_end() const {
@@ -176,7 +178,9 @@ std::chrono::milliseconds task_batch::last_end() const {
     return m_last_end;
 }
 
-std::vector<std::uint32_t> task_batch::ended_tasks() const { return {m_tasks.begin(), m_tasks.begin() + std::ssize(exit_codes())}; }
+std::vector<std::uint32_t> task_batch::ended_tasks() const {
+    return {m_tasks.begin(), m_tasks.begin() + std::ssize(outcome().exit_codes)};
+}
 
 std::vector<std::uint32_t> task_batch::succeeded_tasks() const {
     const std::lock_guard lock(m_mutex);

@@ -2,7 +2,7 @@
 #pragma once
 
 #include <peerd/hosting/job_host.hpp>
-#include <peerd/jobs/job_record.hpp>
+#include <peerd/jobs/job_arrays.hpp>
 
 #include <array>
 #include <chrono>
@@ -33,8 +33,8 @@ public:
     /// Removes the marks, and makes a task's number the peer of its output.
     std::vector<happening> filter(happening what) override;
 
-    /// Returns those of the tasks that have ended.
-    std::vector<int> exit_codes() const;
+    /// Returns that of the tasks that have ended.
+    batch_outcome outcome() const;
     /// Returns when the last task has ended, on the steady clock; 0 before the first has.
     std::chrono::milliseconds last_end() const;
     std::vector<std::uint32_t> ended_tasks() const;
@@ -67,6 +67,7 @@ private:
     mutable std::mutex m_mutex;  // guards the rest
     std::array<stream, 2> m_streams;
     std::vector<int> m_exit_codes;
+    bool m_has_time_left = false;
     std::chrono::milliseconds m_last_end{};
 };
 
