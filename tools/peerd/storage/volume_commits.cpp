@@ -177,8 +177,6 @@ covey::task<void> job_volumes::share::free_spare_file() {
     co_await covey::blocking(free_spare);
 }
 
-}
-
 /// For ranks that have not succeeded. Returns why they must not commit, or an empty text.
 covey::task<std::string> job_volumes::share::agree_on_last_commit() {
     std::string obstacle = co_await ask_shares(m_leads ? rank_commit_step::check : rank_commit_step::await_end);

@@ -66,7 +66,6 @@ covey::task<bool> job_volumes::recover_start(left_start* start, bool is_last_try
         const std::lock_guard lock(m_mutex);
         m_results.push_back(ended);
     }
-    co_await m_jobs.add_losses(job, ended->losses_within(INT64_MAX));
     co_return true;
 }
 
