@@ -216,6 +216,22 @@ def test_a_call_that_runs_after_a_later_one_has_its_own_values(start):
     )
 
 
+def test_an_earlier_call_does_not_make_another_function_start_again():
+    check("""
+        import threading
+        seen, gate = [], covey.remote(max_concurrency=2)(threading.Event).remote()
+        count = lambda: seen.append(0) or len(seen)
+        config.RATE = 2
+        earlier = covey.remote(lambda _: config.scale(1)).remote(gate.wait.remote())
+        config.RATE = 3
+        assert (call(config.scale, 1), call(count)) == (3, 1)
+        gate.set.remote()
+        assert (earlier.result(), call(count)) == (2, 2)
+        config.RATE = 4
+        assert call(count) == 1
+    """)
+
+
 def test_an_initializer_s_value_stays():
     check("""
         config.configure("script")

@@ -44,14 +44,21 @@ class _History:
 
     def __init__(self) -> None:
         self.scopes: set[int] = set()
+        self.changes = changes  # at its last use
         self.companions: set[Key] = set()  # that calls have used along with it
         self.digests: dict[bool, int] = {}  # the latest from the script, and from a task; they differ although the value is the same
         self.needs: frozenset[Key] = frozenset()  # of a cache, itself and all that its function uses
         self.attributes: frozenset[str] = frozenset()  # of a class, when it was installed
         self.pickle: object = None  # equal for the values that were loaded together
 
+    def is_left_behind(self) -> bool:
+        """Notes a use. Returns whether an earlier one was in a scope that has ended, or had other values in this process's modules."""
+        before, self.changes = self.changes, changes
+        return scope.follows_ended(self.scopes) or any(variable[0] in sys.modules for variable, _ in before ^ changes)
+
 
 scope = Scope()  # of the latest call
+changes: frozenset[tuple[Any, Any]] = frozenset()  # of the variables of modules, as the latest call has them
 generation = 0  # changes whenever a value is installed or forgotten
 has_run_task = False
 namespaces: dict[str, dict[str, Any]] = {}  # of modules other than the script, for their local functions
@@ -92,7 +99,7 @@ def pickle_of(keys: list[Key], digests: Mapping[Key, int | None]) -> object:
     return pickles.pop() if len(pickles) == 1 else None
 
 
-def start_again(keys: Iterable[Key] = _histories, changed: Iterable[Key] = ()) -> None:
+def start_again(keys: Iterable[Key], changed: Iterable[Key] = ()) -> None:
     """Spares each cache and what its function uses, unless the script has changed some of that, or a task has assigned it."""
     global generation
     caches = [each.needs for each in _histories.values() if each.needs and each.needs.isdisjoint(changed)]
@@ -123,7 +130,7 @@ def use(digests: Mapping[Key, int | None], caches: Mapping[Key, frozenset[Key]])
             before = installed if installed is not None and type(value) in ATOMS else history.digests.get(is_from_script, digest)
             changed += [key] if before != digest else []
             history.digests[is_from_script] = digest
-        left_behind += [key] if scope.follows_ended(history.scopes) else []
+        left_behind += [key] if history.is_left_behind() else []
         history.companions.update(digests)
         history.needs = caches.get(key, frozenset())
     if changed or left_behind:
@@ -160,7 +167,7 @@ def fill_stored_class(kind: type, parts: tuple[str, _classes.SetState, Any, int]
     if _channel.is_threaded or not _channel.is_in_plain_task() or not _classes.may_fill(kind, identity):
         return _classes.fill_if_needed(kind, parts[:3])
     limit_size()
-    if scope.follows_ended(_histories[key := ("", identity)].scopes) or received(key)[1] != digest:
+    if _histories[key := ("", identity)].is_left_behind() or received(key)[1] != digest:
         start_again([key])
         install(key, digest, _classes.fill(kind, setter, state))
 

@@ -133,8 +133,8 @@ def _take_context(job: Job, context: Context) -> None:
     if is_reused and (follows_ended or changed):
         _module_variables.start_again(follows_ended, changed)
     if is_reused and changed:
-        _kept.start_again()
         _State.functions.clear()
+    _kept.changes = frozenset(context.variables.values.items())
     if context.scope != _kept.scope:
         _kept.scope = context.scope
         _kept.generation += 1
