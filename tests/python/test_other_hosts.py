@@ -90,17 +90,17 @@ def test_the_files_of_calls_arrive_with_their_results(address, is_launched):
     assert "discarded" not in errors
 
 
-def test_of_the_daemon_s_folder_only_the_files_of_calls_arrive(address):
+def test_files_arrive_without_a_working_dir(address):
     text = """
         def work():
             os.makedirs("out", exist_ok=True)
             Path("out/draft").write_text("1"), os.rename("out/draft", "out/final"), Path("old.txt").write_text("2")
-            os.system("touch foreign")
+            os.system("touch of_child")
         call(work)
         assert (Path("out/final").read_text(), Path("old.txt").read_text()) == ("1", "2")
     """
     run(f"1, address={address!r}, cpus=1", text)
-    assert sorted(map(str, Path().rglob("*"))) == ["old.txt", "out", "out/final", "script.py"]
+    assert sorted(map(str, Path().rglob("*"))) == ["of_child", "old.txt", "out", "out/final", "script.py"]
 
 
 def test_calls_follow_the_script_into_a_new_folder(address):

@@ -105,7 +105,7 @@ def outcome_of_command(person, words, is_listing):
         said = forwarder.expect(f"(forwarding|{REFUSALS})")
         forwarder.kill()
         return "allowed" if said == "forwarding" else "refused"
-    result = person.result(*words, stdin="value")
+    result = person.result(*words, stdin="value" * (words[0] == "secret" or "-i" in words))
     if result.returncode != 0:
         return "refused" if re.search(REFUSALS, result.stderr + result.stdout) else f"failed: {result.stderr}"
     return "allowed" if not is_listing else "shown" if "mine" in result.stdout + result.stderr else "hidden"

@@ -201,7 +201,7 @@ def guard():
     for wrapper in ("", "setpriv --bounding-set -all --inh-caps -all"):
         daemon = start_daemon(*wrapper.split())
         deploy("--listen", "0.0.0.0:8000", "--allow-unauthenticated", host="0.0.0.0")
-        assert is_reachable(100)
+        assert not is_reachable(1)
         peerd("app", "remove", "web")
         deploy("--listen", "10.9.0.1:8001", "--allow-unauthenticated", "--health", "/", *needing({"Host": "10.9.0.1:8001"}))
         peerd("app", "remove", "web")

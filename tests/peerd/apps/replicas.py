@@ -149,7 +149,7 @@ def changes():
     until(addresses, lambda now: now == both[:1])
     settled(1)
     assert load.texts() == {"three"}
-    peerd("app", "rollback", "web")
+    peerd("app", "rollback", "web", "--with-settings")
     settled(3)
     assert load.texts() == {"two"}
     load.finish()

@@ -97,7 +97,7 @@ def ranks():
     cluster = Cluster(machines=2)
     alice, run = cluster.add("alice"), [*run_at(cluster), "--ranks", "2"]
     once = '[ $TORCHELASTIC_RESTART_COUNT = 1 ] && echo "$RANK of $WORLD_SIZE for $USER"'
-    assert sorted(alice(*run, "sh", "-c", once).splitlines()) == ["0 of 2 for alice", "[1] 1 of 2 for alice"]
+    assert sorted(alice(*run, "--max-restarts", "1", "sh", "-c", once).splitlines()) == ["0 of 2 for alice", "[1] 1 of 2 for alice"]
     assert "ended with exit code 9" in alice(*run, "--max-restarts", "0", "sh", "-c", "exit 9", code=9)
     waits = "trap 'echo noticed $RANK' USR1; echo up $RANK; while :; do sleep 0.1; done"
     for name, number, code in (("interrupted", signal.SIGTERM, 128 + signal.SIGTERM), ("killed", signal.SIGKILL, -signal.SIGKILL)):

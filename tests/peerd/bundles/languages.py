@@ -42,7 +42,7 @@ def compare(command, *options, local=()):
         return steps.read_text().split(), "image: installing" in progress
 
     Path("steps.crash").touch()
-    assert run("--max-restarts", "1")[0] == ["first", "second", "second"]
+    assert run("--max-restarts", "1", "--all-starts")[0] == ["first", "second", "second"]
     peerd("volume", "get", "results", "/", "fetched")
     assert files_in("fetched") == files_in("own/out")
     assert run() == ([], False)

@@ -64,7 +64,7 @@ def failures():
     assert collections.Counter(Path("runs").read_text().split()) == runs
     assert job("sweep")["tasks"] == {"total": 10, "succeeded": 7, "failed": 3, "running": 0}
     assert "other tasks" in peerd("submit", "--id", "sweep", "--resume", "--array", "1-11", "true", code=1)
-    assert "other tasks" in peerd("submit", "--id", "sweep", "--resume", "true", code=1)
+    assert "other tasks" in peerd("submit", "--id", "sweep", "--resume", "--replace", "true", code=1)
     Path("fixed").touch()
     Path("runs").unlink()
     peerd("rerun", "sweep")

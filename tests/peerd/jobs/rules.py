@@ -241,7 +241,7 @@ def kept_options():
     peerd("schedule", "add", "--name", "often", *YEARLY, "--env", "B=2", *check)
     assert peerd("schedule", "run", "often") == "1 2 data extra out\nsecond\n"
     [listed] = json.loads(peerd("schedule", "list", "--json"))
-    assert (listed["zone"], listed["variables"], listed["volumes"]) == ("Europe/Berlin", ["A", "B"], {"out": "v"}), listed
+    assert (listed["zone"], {*listed["variables"]} - {"COVEY_MEMBERSHIP"}, listed["volumes"]) == ("Europe/Berlin", {"A", "B"}, {"out": "v"}), listed
     peerd("schedule", "add", "--name", "often", *YEARLY, "--replace", "sh", "-c", "echo $A *")
     assert peerd("schedule", "run", "often") == "*\n"
 

@@ -114,7 +114,7 @@ def jobs():
 
     slow_child = '(trap "sleep 4; echo saved; exit" TERM; touch "$0"; sleep 99 & wait) & until test -e "$0"; do sleep 0.1; done'
     for name, options in (("alone", []), ("rank", ["--ranks", "1"])):
-        assert "saved" in peerd("submit", "--stop-grace", "1min", *options, "bash", "-c", slow_child, os.path.abspath(name))
+        assert "saved" in peerd("submit", "--stop-grace", "1min", "--helpers", *options, "bash", "-c", slow_child, os.path.abspath(name))
 
     family = submit("shutdown")
     assert daemon.stop() == 0

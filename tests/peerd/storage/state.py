@@ -14,7 +14,8 @@ import sys
 import urllib.parse
 from pathlib import Path
 
-from harness import PEERD, Process, peerd, run_case, skip, until
+from client_support import failure_of
+from harness import PEERD, Process, client, peerd, run_case, skip, until
 from storage.disk import PYTHON
 from storage.handover import OPENER, url_of_app
 from storage.manage import HERE, fetch, gate, listing, log_of, put, shell, start, write_tree
@@ -152,10 +153,11 @@ def killed():
     worker.kill()
     Path("killed").touch()
     put("taken", {"changed": b"theirs"})
-    start("b", "--worker")
+    worker = start("b", "--worker")
     assert "kept" not in said("wait", "first") and re.search(r"starts from version \d+ of the volume old, which was committed", log_of("first"))
     assert (fetch("old"), fetch("new")) == ({"moved/same": b"1", "changed": b"12\n", "link": b"12\n"}, {"f": b"3\n", "other/f": b"1"})
-    assert "peerd volume kept" in said("wait", "second") and (fetch("taken")["changed"], fetch("beside")) == (b"theirs", {})
+    peerd("wait", "second")
+    assert "peerd volume kept" in worker.output() and (fetch("taken")["changed"], fetch("beside")) == (b"theirs", {})
     kept = {each["volume"]: each["id"] for each in listing("volume", "kept")}
     peerd("volume", "kept", kept["taken"], "result")
     assert sorted(kept) == ["beside", "taken"] and Path("result/changed").read_text() == "12\n" and Path("result/moved/same").exists()
@@ -168,13 +170,15 @@ def together():
     worker = start("b", "--worker", lease="5")
     for name in "vw":
         put(name, {"step": b"0"})
-    shell(f"echo ready; {gate('go')}; echo 1 | tee w/step > v/step; {gate('never')}", "-d", "--requeues", "0", "--id", "job",
-          "--volume", "v=v", "--volume", "w=w", "--commit-every", "1")
+    shell(f"echo ready; {gate('go')}; echo 1 | tee w/step > v/step; echo written; {gate('never')}", "-d", "--requeues", "0",
+          "--id", "job", "--volume", "v=v", "--volume", "w=w", "--commit-every", "0")
     until(lambda: "ready" in peerd("logs", "job"))
     obstacle = Path(f"a/storage/volumes/w/versions/{2:020}/x")
     obstacle.mkdir(parents=True)
     Path("go").touch()
-    until(lambda: fetch("v")["step"] == b"1\n")
+    until(lambda: "written" in peerd("logs", "job"))
+    failure_of(client().commit, "job.commit", "job")
+    assert fetch("v")["step"] == b"1\n"
     worker.kill()
     shutil.rmtree(obstacle.parent)
     if target := os.environ.get("COVEY_TEST_SAMPLE"):

@@ -43,7 +43,10 @@ bool belongs_to_cluster(const std::string& path) {
     if (lstat(path.c_str(), &info) != 0) return false;
     if (S_ISDIR(info.st_mode)) {
         const std::string records = path + "/state.db";
-        return covey::detail::images::type_of(records) == S_IFREG && head_of_file(records, application_id_at + 4).ends_with("peer");
+        if (covey::detail::images::type_of(records) != S_IFREG) return false;
+        // A daemon's first header may be only in its write-ahead log.
+        return covey::detail::images::type_of(path + "/state.origin") == S_IFREG ||
+               head_of_file(records, application_id_at + 4).ends_with("peer");
     }
     if (!S_ISREG(info.st_mode) || (info.st_mode & (S_IRWXG | S_IRWXO)) != 0) return false;
     if (path.ends_with("/authority.key") || path.ends_with("/machine.key") || path.ends_with("/person.key")) return true;

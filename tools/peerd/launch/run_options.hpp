@@ -53,7 +53,8 @@ inline constexpr std::array<run_option, 9> run_options{{
 inline constexpr std::string_view options_for_other_hosts =
     "--address,--env,--files,--working-dir,--exclude,--library,--no-libraries,--image,--use-entrypoint,--conda,--pip,--rebuild,"
     "--env-file,--extra,--group,--no-group,--certificate,--private-key,--authority,--cluster,--ranks-per-host,"
-    "--id,--cpus,--gpus,--memory-mib,--resource,--where,--priority,--time-limit,--secret,--volume,--commit-every,--output";
+    "--id,--cpus,--gpus,--memory-mib,--resource,--where,--priority,--time-limit,--secret,--volume,--commit-every,--output,"
+    "--helpers,--host-dir";
 
 inline constexpr const char* run_help =
     "The main process (number 0) has the terminal; output of the others is prefixed with their number: \"[2] ...\".\n"

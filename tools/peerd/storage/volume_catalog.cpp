@@ -4,6 +4,7 @@
 #include <peerd/common/audit_log.hpp>
 #include <peerd/common/failure.hpp>
 #include <peerd/common/observer.hpp>
+#include <peerd/hosting/drain.hpp>
 #include <peerd/hosting/host_faults.hpp>
 #include <peerd/jobs/job_service.hpp>
 #include <peerd/jobs/restored_access.hpp>
@@ -56,6 +57,7 @@ covey::task<storage_site> describe_own_storage(std::string volume) {
     site.name = records.self().members().front().name();
     site.location = storage.given();
     site.has_storage = storage.exists();
+    site.is_drained = is_drain_requested();
     const auto look = [&] {
         namespace stored = covey::durable::detail;
         const std::string folder = volume_folder(volume) + "/";
@@ -220,7 +222,7 @@ covey::task<storage_site> locate_results(std::string name, bool may_move) {
             const covey::peer_id peer =
                 stored.version != 0 ? peer_of_daemon(records.daemons(), decode_volume_home(stored.value).daemon) : covey::peer_id();
             if (peer) co_await ask_for_site(peer, name, home);
-            if (home.daemon == 0) co_await records.put(key, stored.version, value);
+            if (home.daemon == 0 || home.is_drained) co_await records.put(key, stored.version, value);
         }
     }
     co_return co_await locate_volume(name, true);

@@ -24,6 +24,7 @@ struct storage_site {
     std::string failure;   ///< why the rest is unknown
     bool has_storage = false;
     bool has_volume = false;
+    bool is_drained = false;  ///< it is about to stop
 };
 
 /// Returns the first daemon that has answered for each storage.
@@ -33,7 +34,7 @@ std::vector<storage_site> distinct_storages(const std::vector<storage_site>& sit
 /// covey::errc::unreachable if it may be on a daemon that is away, and std::runtime_error if several storages have one of that name.
 covey::task<storage_site> locate_volume(std::string name, bool creates);
 /// The same for the volume of a job's results, which is created here without asking the other daemons. `may_move`: it is also created
-/// anew if its daemon is away.
+/// anew if its daemon is away or is being drained.
 covey::task<storage_site> locate_results(std::string name, bool may_move);
 /// On a daemon: returns false if such a volume does not exist.
 covey::task<bool> may_have_volume(std::string name);

@@ -43,6 +43,7 @@ void written_files::add_moved_outputs() {
 }
 
 void written_files::add_working_directory(std::uint32_t task) {
+    m_tasks.try_emplace(task);  // it replaces the files of earlier starts, even with none
     const std::vector<std::string> outputs = outputs_of_task(m_settings, task);
     const auto is_output = [&outputs](const std::string& path) {
         return std::ranges::any_of(outputs, [&path](const std::string& each) { return each == "." || volumes::is_within(path, each); });

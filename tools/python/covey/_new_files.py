@@ -1,8 +1,7 @@
 """Sends the script the files that calls write below the working directory of a worker on another host. _arrivals.py receives them.
 
 The worker's process has one `Outbox`. An interpreter asks it to deliver before it answers a call. The rest follows at the end.
-A copy of the script's folder is watched with inotify. A daemon's folder has the files of others too, so there the interpreters name those
-that Python code has opened.
+The folder is watched with inotify. The interpreters name the files that Python code has emptied, because those replace the script's.
 """
 
 import collections
@@ -70,18 +69,19 @@ def _keep_from_writers(file: int) -> bool:
 class Outbox:
     """Thread-safe. It is made before the interpreters, which inherit its descriptors and so see cheaply whether there is news."""
 
-    def __init__(self, root: str, is_copy: bool) -> None:
-        self._root, self._identity, self._is_copy = root.rstrip("/"), identity_of(root), is_copy
+    def __init__(self, root: str) -> None:
+        self._root, self._identity = root.rstrip("/"), identity_of(root)
         self._library = ctypes.CDLL(None)
-        self._events = self._library.inotify_init1(os.O_NONBLOCK | os.O_CLOEXEC) if is_copy else -1
+        self._events = self._library.inotify_init1(os.O_NONBLOCK | os.O_CLOEXEC)
         self._busy = os.pipe2(os.O_CLOEXEC)  # readable during a delivery, and for good once a folder cannot be watched
-        self._users = os.open(root, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC) if is_copy else -1
+        self._users = os.open(root, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
         with contextlib.suppress(OSError, ValueError):
             fcntl.flock(self._users, fcntl.LOCK_SH | fcntl.LOCK_NB)
         self._is_blind = self._is_busy = False
         self._lock = threading.Lock()
         self._folders: dict[int, str] = {}  # by watch
         self._stamps: dict[str, Stamp] | None = None  # as the script has the files
+        self._originals: set[str] = set()  # that were sent with the job
         self._replacing: set[str] = set()
         self._being_written: list[str] = []  # each delivery tries them again
         self._deliveries: collections.Counter[str] = collections.Counter()
@@ -94,8 +94,7 @@ class Outbox:
         if not self.is_used and script_folder not in (None, self._identity):
             self.is_used = True
             _proxy.request("deliver_files", {})
-            if not self._is_copy:
-                sys.addaudithook(self._note_opened)
+            sys.addaudithook(self._note_opened)
 
     def _note_opened(self, event: str, args: tuple[Any, ...]) -> None:
         if event == "open" and args[2] & os.O_ACCMODE:
@@ -109,8 +108,6 @@ class Outbox:
                 self.opened.setdefault(path, is_emptied)
 
     def has_news(self) -> bool:
-        if not self._is_copy:
-            return bool(self.opened)
         readable = select.poll()
         for each in filter(lambda file: file >= 0, (self._events, self._busy[0])):
             readable.register(each, select.POLLIN)
@@ -118,7 +115,7 @@ class Outbox:
 
     def _walk(self, top: str) -> Iterator[str]:
         """Watches the folders, and yields their files."""
-        folders = [top] if self._is_copy else []
+        folders = [top]
         for folder in folders:
             watch = self._library.inotify_add_watch(self._events, os.fsencode(folder), _CLOSE_WRITE | _MOVED_FROM | _MOVED_TO | _CREATE | _DELETE)
             self._folders[watch] = folder
@@ -150,7 +147,7 @@ class Outbox:
         with self._lock:
             if self._stamps is None:
                 self._stamps = {path: stamp for path in self._walk(self._root) if (stamp := stamp_of(path))}
-                self._replacing = set(self._stamps)
+                self._originals, self._replacing = set(self._stamps), set(self._stamps)
             self._replacing.update(path for path, is_emptied in opened.items() if is_emptied)
             if not self._is_busy:
                 self._is_busy = bool(os.write(self._busy[1], b"1"))
@@ -162,14 +159,14 @@ class Outbox:
                 self._is_busy = not os.read(self._busy[0], 1)
 
     def empty(self, session: _native.Session) -> None:
-        """Delivers the rest, and deletes the delivered files, which peerd would report as discarded."""
+        """Delivers the rest, and deletes the delivered files, which peerd would keep a second time."""
         if self._stamps is None:
             return
         self.deliver(session, {}, is_final=True)
         with contextlib.suppress(OSError, ValueError):
             fcntl.flock(self._users, fcntl.LOCK_UN)
             fcntl.flock(self._users, fcntl.LOCK_EX | fcntl.LOCK_NB)  # only the last of the workers that share the copy gets it
-            for path in self._deliveries if self._is_copy else ():
+            for path in self._deliveries:
                 os.remove(path)
 
     def _deliver_file(self, path: str, stamps: dict[str, Stamp], is_final: bool, session: _native.Session) -> None:
@@ -182,11 +179,11 @@ class Outbox:
             return
         if stamp is None:
             del stamps[path]
-            if self._deliveries.pop(path, 0) and not (self._is_copy and part.may_replace):
+            if self._deliveries.pop(path, 0) and path not in self._originals:
                 send(part)
             return
         with contextlib.suppress(FileNotFoundError, PermissionError), open(path, "rb") as file:
-            if self._is_copy and not is_final and not _keep_from_writers(file.fileno()):  # half a file could conflict with another host's
+            if not is_final and not _keep_from_writers(file.fileno()):  # half a file could conflict with another host's
                 return self._being_written.append(path)
             part, stamp = part._replace(mode=os.fstat(file.fileno()).st_mode & 0o777), stamp_of(path) or stamp
             while data := file.read(min(_PART_BYTES, stamp[1] - part.offset)):
@@ -201,11 +198,12 @@ outbox: Outbox | None = None  # of a worker that may be on another host
 
 
 def open_outbox() -> None:
-    """peerd puts a job's files into the folder `work`, beside `bin` and `lib`. Any other folder is not the job's own."""
+    """peerd puts a job's files into the folder `work`, beside `bin` and `lib`. Any other folder is the user's, and keeps its files."""
     global outbox
     with contextlib.suppress(OSError):
         root = os.getcwd()
-        outbox = Outbox(root, os.path.basename(root) == "work" and os.path.isdir(f"{root}/../bin") and os.path.isdir(f"{root}/../lib"))
+        if os.path.basename(root) == "work" and os.path.isdir(f"{root}/../bin") and os.path.isdir(f"{root}/../lib"):
+            outbox = Outbox(root)
 
 
 def deliver() -> None:
