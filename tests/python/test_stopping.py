@@ -98,10 +98,11 @@ def test_a_cancelled_generator_frees_its_actor(tmp_path):
             self.spin(marker)
 
     actor = covey.remote(Producer).remote()
-    stream = actor.items.remote(tmp_path / "started")
-    assert next(stream) == 1
-    until((tmp_path / "started").exists)
-    assert covey.cancel(stream) and actor.read.remote().result() == ["left"] and list(stream) == []
+    for number in range(1, 31):  # the interruption and the closing arrive in either order
+        stream = actor.items.remote(marker := tmp_path / str(number))
+        assert next(stream) == 1
+        until(marker.exists)
+        assert covey.cancel(stream) and actor.read.remote().result() == ["left"] * number and list(stream) == []
 
 
 def test_a_cancelled_method_that_is_queued_never_runs(tmp_path):

@@ -358,11 +358,17 @@ covey::stream<outcome> resident::items_of(order what, std::vector<covey::byte_ob
 bool resident::interrupt(const call_key& key) {
     std::unique_lock lock(m_mutex);
     const auto found = m_calls.find(key);
-    if (found == m_calls.end()) return false;
-    const running sent = found->second;
+    std::optional<running> sent = found != m_calls.end() ? std::optional(found->second) : std::nullopt;
+    const interpreter_ptr process = m_process;
     lock.unlock();
-    if (sent.process != nullptr) sent.process->stop(sent.work, outcome_of(status::cancelled));
-    return true;
+    // The closing of a stream can overtake its interruption. Nobody waits for its step then, but that still runs.
+    for (const job_ptr& each : !sent && process != nullptr ? process->jobs() : std::vector<job_ptr>()) {
+        if (each->what.what != action::next || call_key(each->what.origin, each->what.id) != key) continue;
+        sent.emplace().process = process;
+        sent->work = each;
+    }
+    if (sent && sent->process != nullptr) sent->process->stop(sent->work, outcome_of(status::cancelled));
+    return sent.has_value();
 }
 
 void resident::kill() {
