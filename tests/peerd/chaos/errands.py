@@ -16,9 +16,9 @@ def run_errands(person, absent, random):
 
     insist("secret set", "ERRAND", stdin=secret)
     insist("volume put", name, name)
-    script = f'cat - in/{name} | "$0" submit -i cat && printf %s "$ERRAND"'
+    script = f'cat - in/{name} | "$0" submit -i cat && printf %s "$ERRAND" | tr a-f A-F'  # the secret itself is masked
     result = insist("submit", "-i", "--volume", f"{name}=in:ro", "--secret", "ERRAND", "sh", "-c", script, PEERD, stdin=piped)
-    history.expect(result.out == piped + stored + secret, "changed output", f"{name} has {len(result.out)} bytes: {result.err}")
+    history.expect(result.out == piped + stored + secret.upper(), "changed output", f"{name} has {len(result.out)} bytes: {result.err}")
     insist("submit", "--id", name, "echo", secret)
     log = insist("logs", name)
     history.expect(log.out == f"{secret}\n", "changed output", f"{name} has the log {log.out!r}: {log.err}")

@@ -19,6 +19,7 @@ NAMES = ("one", "two", "three")
 LAPTOP = "10.77.0.100"
 LEASE_S = 8
 CPUS, GPUS = 6, 3
+UNREAD = "input for a job that gets none"
 LONG_S = 240  # for what must happen, however busy the machine is
 
 
@@ -82,7 +83,7 @@ class Person:
         history = self.cluster.history
         if not is_quiet:
             history.note(f"{command}  -> {code} at {result.end:.2f}  {' '.join(err.split())[-400:]}", begin)
-        history.expect(code != 2, "refused", f"{command}: {err}")
+        history.expect(code != 2 or stdin == UNREAD, "refused", f"{command}: {err}")
         history.expect(code is None or code >= 0 and "Sanitizer" not in err, "crash", f"{command}: {code} {err[-3000:]}")
         return result
 

@@ -115,6 +115,8 @@ def cause_of_failure(history, job, record):
     reason, code = record["reason"], record["exit_code"]
     if sum(run.code == FAILURE for run in job.runs) > job.max_restarts:
         return "its program"
+    if "--peers" in job.names and "without listening as a covey peer" in reason:
+        return "its workers, which its program cannot start"
     if job.values.get("--time-limit") == 3:
         return "its time limit"
     if "--after" in job.names and job.earlier.name in reason:

@@ -10,7 +10,7 @@ from pathlib import Path
 from chaos import model
 from chaos.clients import Clients
 from chaos.history import Register, now
-from chaos.hosts import CPUS, NAMES, eventually
+from chaos.hosts import CPUS, NAMES, UNREAD, eventually
 from chaos.plans import Build, Job
 
 
@@ -74,7 +74,7 @@ class Workload:
             job.may_be_stopped = True  # its command may be killed before all input has arrived
             self.peerd(*words, *self.program(job), stdin=job.input, limit=10)
             return
-        piped = "ignored input" if self.random.random() < 0.1 else None
+        piped = UNREAD if self.random.random() < 0.1 else None
         for _ in range(self.random.choice([1, 1, 2])):  # the second finds the job
             result = self.peerd(*words, "-d", *self.program(job), stdin=piped)
             job.is_acknowledged |= result.code == 0

@@ -21,7 +21,7 @@ def start_cluster(machines=1):
 def first_machine():
     cluster = start_cluster(3)
     admin = cluster.admin
-    job = ["submit", "--id", "once", "sh", "-c", 'echo ran >> "$0"', str(Path("runs").resolve())]
+    job = ["submit", "--id", "once", "sh", "-c", f"echo ran >> '{Path('runs').resolve()}'"]
     admin(*job)
     cluster.daemons["one"].stop()
     Path("one").rename("lost")

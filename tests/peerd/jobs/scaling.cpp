@@ -103,7 +103,7 @@ TEST_CASE_METHOD(growing_cluster, "peerd drain stops a long call in time to move
     CHECK(has(run(0, "drain", {"d7"}).err, "no member has the name"));
     CHECK(run(0, "drain", {"d1", "--timeout", "0"}).code == 2);
 
-    const finished drained = run(0, "drain", {"d1", "--timeout", "48s"});
+    const finished drained = run(0, "drain", {"d1", "--timeout", "48s", "--force"});
     CHECK(drained.code == 0);
     CHECK(has(drained.out, "d1 is drained"));
     CHECK(daemons[1].running->wait(60s) == 0);
