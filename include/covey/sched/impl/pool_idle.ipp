@@ -174,13 +174,15 @@ COVEY_INLINE bool pool::state::nap(worker& self) noexcept {
     bool woken = false;
     bool needed = false;
     std::uint64_t seen = events.load(std::memory_order_relaxed);
-    for (unsigned quiet = 0; !woken && !needed && (quiet < 10 || busy.load(std::memory_order_seq_cst) != 0);) {
+    const unsigned max_quiet = steady_now()() - last_nap_end < long_idle_time ? 10 : 1;
+    for (unsigned quiet = 0; !woken && !needed && (quiet < max_quiet || busy.load(std::memory_order_seq_cst) != 0);) {
         woken = self.sleep.park_for(1'000'000);
         const bool events_came = std::exchange(seen, events.load(std::memory_order_relaxed)) != seen;
         quiet = events_came ? 0 : quiet + 1;
         // The last watcher of the reactor may have been away for long with what an event brought; where events come, it has not.
         needed = has_work() || has_overdue() || (!events_came && !baton.load(std::memory_order_relaxed));
     }
+    last_nap_end = steady_now()();
     napping.store(false, std::memory_order_seq_cst);
     full_fence();
     // Look again at what somebody who relied on this worker may have left.

@@ -73,7 +73,7 @@ COVEY_INLINE void pool::state::run_standby() noexcept {
     constexpr unsigned checks_before_parking = 4;    // waking this thread costs a worker a system call
     detail::this_thread_state().queue = &standby;
     standby.runs_control = true;
-    for (unsigned quiet_checks = 0; !stopping.load(std::memory_order_relaxed);) {
+    for (unsigned quiet_checks = 0, max_checks = checks_before_parking; !stopping.load(std::memory_order_relaxed);) {
         const std::uint32_t seen = heartbeats();
         standby.sleep.park_for(interval_ns);
         if (heartbeats() != seen) {
@@ -81,11 +81,13 @@ COVEY_INLINE void pool::state::run_standby() noexcept {
             continue;
         }
         cover_for_workers(seen);
-        if (++quiet_checks < checks_before_parking) continue;
+        if (++quiet_checks < max_checks) continue;
         quiet_checks = 0;
         standby_state.store(standby_mode::parked, std::memory_order_seq_cst);
         const bool is_covered = hungry.load(std::memory_order_seq_cst) != 0 && heartbeats() == seen;
+        const time_point parked_at = steady_now()();
         if (is_covered && !stopping.load(std::memory_order_seq_cst)) standby.sleep.park();
+        max_checks = steady_now()() - parked_at < long_idle_time ? checks_before_parking : 1;
         standby_state.store(standby_mode::watching, std::memory_order_relaxed);
     }
     detail::this_thread_state().queue = nullptr;
