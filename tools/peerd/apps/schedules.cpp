@@ -4,6 +4,7 @@
 #include <peerd/apps/stored_formats.hpp>
 #include <peerd/common/audit_log.hpp>
 #include <peerd/common/failure.hpp>
+#include <peerd/common/idle_ticks.hpp>
 #include <peerd/common/observer.hpp>
 #include <peerd/jobs/job_arrays.hpp>
 #include <peerd/jobs/shares.hpp>
@@ -134,7 +135,7 @@ covey::task<void> run_schedules(job_service& service) {
     const std::string prefix(schedules_prefix);
     std::map<std::string, std::string> reported;  // the last failure of each schedule
     for (;;) {
-        co_await covey::schedule_after(std::chrono::milliseconds(500));
+        co_await covey::schedule_after(periodic_pause(std::chrono::milliseconds(500)));
         const record_store& store = service.records();
         if (!store.status().is_leader) continue;
         const record_map all = store.local_copy(prefix);

@@ -2,6 +2,7 @@
 
 #include <peerd/apps/stored_formats.hpp>
 #include <peerd/autoscale/autoscale_record.hpp>
+#include <peerd/common/idle_ticks.hpp>
 #include <peerd/hosting/demand.hpp>
 #include <peerd/jobs/job_growth.hpp>
 #include <peerd/jobs/job_leader.hpp>
@@ -57,7 +58,7 @@ covey::task<void> report_activity(const record_store& records, const job_host& h
     bool had_processes = false;
     bool had_demand = false;
     for (std::chrono::milliseconds sent{};;) {
-        co_await covey::schedule_after((had_processes ? 1 : is_node ? 2 : 10) * activity_interval);
+        co_await covey::schedule_after(periodic_pause((had_processes ? 1 : is_node ? 2 : 10) * activity_interval));
         host_activity activity = activity_here(records, host);
         const bool has_changed = std::exchange(had_processes, activity.has_processes) != activity.has_processes;
         const bool is_due = is_node && (has_changed || (had_processes && steady_ms() - sent >= activity_repeat_interval));

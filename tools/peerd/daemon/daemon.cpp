@@ -13,6 +13,7 @@
 #include <peerd/autoscale/autoscale_service.hpp>
 #include <peerd/autoscale/autoscaler.hpp>
 #include <peerd/bundles/workspace.hpp>
+#include <peerd/common/idle_ticks.hpp>
 #include <peerd/common/observer.hpp>
 #include <peerd/common/text.hpp>
 #include <peerd/daemon/gpu_model.hpp>
@@ -36,6 +37,7 @@
 #include <covey/call/detail/node_types.hpp>
 #include <covey/fabric/detail/host.hpp>
 #include <covey/sched/machine.hpp>
+#include <covey/task/when_any.hpp>
 #include <covey/task/schedule.hpp>
 #include <covey/task/timeout.hpp>
 
@@ -84,14 +86,14 @@ covey::task<void> keep_running(task_maker make) {
 }
 
 /// Runs `step` whenever the event is set, and at least once per `interval`. A step that fails is simply run again.
-covey::task<void> repeat(task_maker step, covey::event& woken, std::function<covey::duration()> interval) {
+covey::task<void> repeat(task_maker step, covey::event& woken, covey::duration interval) {
     for (;;) {
         try {
             co_await step();
         } catch (const std::exception&) {
             // A stop request ends the pause below.
         }
-        co_await pause_until(woken, interval());
+        co_await pause_until(woken, periodic_pause(interval));
     }
 }
 
@@ -238,14 +240,13 @@ public:
 private:
     /// Repeats a step at that interval, and at once when the event is set. A daemon that rests does so only every few seconds.
     void keep_up(task_maker step, covey::duration interval, covey::event* woken = nullptr) {
-        const covey::duration at_rest = std::min<covey::duration>(5s, std::chrono::milliseconds(m_options.state.lease_s * 250));
         const std::lock_guard lock(m_loops_mutex);
         m_loops.push_back(woken != nullptr ? woken : &m_own_events.emplace_back());
-        m_tasks->spawn(repeat(std::move(step), *m_loops.back(), [=, this] { return m_rests ? std::max(interval, at_rest) : interval; }));
+        m_tasks->spawn(repeat(std::move(step), *m_loops.back(), interval));
     }
 
     void end_rest() {
-        if (!m_rests.exchange(false)) return;
+        if (idle_tick.exchange(0s) == 0s) return;
         const std::lock_guard lock(m_loops_mutex);
         for (covey::event* const each : m_loops) each->set();
     }
@@ -254,14 +255,16 @@ private:
     covey::task<void> watch_for_work() {
         const auto has_ended = [](const std::shared_ptr<hosted_job>& job) { return job->has_ended(); };
         const auto has_records = [this](std::string_view prefix) { return !m_records.local_copy(std::string(prefix)).empty(); };
+        const std::chrono::seconds tick(std::clamp(m_options.state.lease_s / 4, 1U, 5U));
         for (int quiet = 0;;) {
-            co_await covey::schedule_after(500ms);
+            covey::peer& self = m_records.self();
+            co_await covey::when_any(self.next_change(self.change_count()), covey::schedule_after(periodic_pause(500ms)));
             const store_status status = m_records.status();
             const bool is_alone = m_records.daemons().size() == 1 && (status.store == 0 || (status.is_leader && status.voters.size() == 1));
             const bool is_quiet = is_alone && std::ranges::all_of(m_host.jobs(), has_ended) && !has_records(apps_prefix) &&
                                   !has_records(rollouts_prefix) && !has_records(active_jobs_prefix);
             quiet = is_quiet ? std::min(quiet + 1, 2) : 0;
-            quiet == 2 ? m_rests.store(true) : end_rest();
+            quiet == 2 ? idle_tick.store(tick) : end_rest();
         }
     }
 
@@ -323,7 +326,6 @@ private:
     covey::event m_app_records_changed;
     covey::event m_audit_changed;
     covey::async_mutex m_replicating;
-    std::atomic<bool> m_rests{false};
     std::mutex m_loops_mutex;  // guards the next two
     std::list<covey::event> m_own_events;
     std::vector<covey::event*> m_loops;

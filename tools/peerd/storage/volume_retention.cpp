@@ -2,6 +2,7 @@
 
 #include <peerd/common/audit_log.hpp>
 #include <peerd/common/failure.hpp>
+#include <peerd/common/idle_ticks.hpp>
 #include <peerd/common/observer.hpp>
 #include <peerd/jobs/volume_mounts.hpp>
 #include <peerd/records/record_changes.hpp>
@@ -95,8 +96,9 @@ covey::task<void> job_volumes::apply_retention(std::string name, volume_retentio
 }
 
 covey::task<void> job_volumes::apply_retentions() {
-    constexpr int max_waits = 50;  // for the election that follows a start
-    for (int i = 0; i < max_waits && !m_jobs.records().status().leader; ++i) co_await covey::schedule_after(std::chrono::milliseconds(200));
+    const std::chrono::milliseconds give_up = steady_ms() + std::chrono::seconds(10);  // for the election that follows a start
+    while (steady_ms() < give_up && !m_jobs.records().status().leader)
+        co_await covey::schedule_after(periodic_pause(std::chrono::milliseconds(200)));
     if (!m_jobs.records().status().is_leader || steady_ms() < m_next_retention) co_return;
     record_request request;
     request.prefixes = {std::string(retention_records), expiry_records};
