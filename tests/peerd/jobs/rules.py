@@ -174,6 +174,17 @@ def journal():
     assert Path("steps").read_text() == "step\n"
 
 
+def absent_log():
+    """The only daemon with the output of an array is lost, and so are the copies."""
+    cluster = Cluster(machines=3, isolates=False)
+    admin = cluster.admin
+    admin("submit", "--id", "rows", "--array", "1-2", "--where", "name=two", "echo", "row")
+    cluster.daemons["two"].kill()
+    for name in ("one", "three"):
+        shutil.rmtree(f"{name}/kept-logs/rows", ignore_errors=True)
+    until(lambda: admin.attempt("logs", "rows"), lambda said: said.returncode == 1 and "daemon two is down or was replaced" in said.stderr)
+
+
 def secrets():
     admin = Cluster(isolates=False).admin
     admin("secret", "set", "TOKEN", stdin="made-up-4711")

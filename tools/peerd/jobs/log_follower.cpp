@@ -4,6 +4,7 @@
 #include <peerd/common/text.hpp>
 #include <peerd/jobs/job_arrays.hpp>
 #include <peerd/jobs/job_growth.hpp>
+#include <peerd/jobs/job_ranks.hpp>
 #include <peerd/jobs/job_service.hpp>
 #include <peerd/jobs/kept_logs.hpp>
 #include <peerd/jobs/task_set.hpp>
@@ -228,6 +229,14 @@ void log_follower::require_whole(const job_record& job) const {
     if (has_repeated(job) && isatty(STDOUT_FILENO) == 0)
         throw_failure(failure_code::failed, name + " also has that of an earlier start, although the job has succeeded",
                       "write results to files, or accept it with --all-starts");
+    std::map<std::string, std::string> writers = is_array(job.spec) ? daemons_used_by(job) : std::map<std::string, std::string>();
+    for (const job_share& each : job.shares) {
+        if (has_ranks(job.spec)) writers[std::to_string(each.daemon)] = each.name;
+    }
+    for (const auto& [id, from] : m_sources) {
+        if (!from.has_failed || from.lines.token() != 0) writers.erase(std::to_string(id));
+    }
+    if (!writers.empty()) fail("daemon " + printable(writers.begin()->second) + " is down or was replaced, and no other has a copy");
     if (job.shares.empty() || is_array(job.spec)) return;
     const auto is_of_last_start = [&job](const log_lines& lines) { return lines.token() == job.token || lines.token() == 0; };
     if (main != m_sources.end() && main->second.lines.lacks_end() && is_of_last_start(main->second.lines))
