@@ -22,8 +22,7 @@ covey_add_peerd_script(arrays jobs/arrays.py test_jobs tasks failures order lost
 covey_add_peerd_script(tasks jobs/tasks.py test_jobs folders folders_of_user folders_in_image chains leftovers after_each warnings
   demand orphans resuming reruns child_volumes image_results)
 covey_add_peerd_script(job_rules jobs/rules.py test_jobs private_folder results task_results expiry moved_results journal absent_log secrets
-  repetition
-  used_id kept_options exact_command failure_limit paused_schedule drain restored_access audit)
+  repetition used_id sent_files kept_options exact_command failure_limit paused_schedule drain two_drains restored_access audit)
 covey_add_peerd_script(schedules jobs/schedules.py test_jobs overlap refused)
 covey_add_peerd_script(output jobs/output.py test_jobs exact slow_reader absent_reader array_log)
 covey_add_peerd_script(recovery daemon/recovery.py test_access first_machine without_authority restore restored_schedule

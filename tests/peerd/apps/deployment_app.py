@@ -23,6 +23,8 @@ class Handler(http.server.BaseHTTPRequestHandler):
     def do_GET(self):
         if KIND == "closing":
             return
+        if KIND == "hanging" and self.path == "/":
+            time.sleep(3600)
         if any(self.headers[name] != value for name, value in json.loads(os.environ.get("NEEDED_HEADERS", "{}")).items()):
             self.send_error(401 if self.headers["Authorization"] else 400)
             return

@@ -48,6 +48,7 @@ def builds():
         assert "cannot load the application" in deploy(*options, kind="crashing", code=1)
     for options in ([], ["--min", "2"]):
         assert "within --ready-limit" in deploy(*options, "--ready-limit", "4", kind="silent", code=1)
+        assert "within --ready-limit" in deploy(*options, "--ready-limit", "7", kind="hanging", code=1)
         assert "GET / got status 500" in deploy(*options, "--ready-limit", "20", kind="failing", code=1)
     assert "closed without a response" in deploy("--ready-limit", "20", kind="closing", code=1)
     assert until(lambda: get(url), lambda answer: answer != 401)["kind"] == "good"
@@ -189,6 +190,33 @@ def add_other_host():
     return outside
 
 
+def kept_access():
+    """Neither a header, another secret, an unfinished roll nor a folder changes or reveals who has access."""
+    start_daemon()
+    own = {"Authorization": "Bearer " + "o" * 24}
+    peerd("secret", "set", "OWN", stdin="o" * 24)
+    Path("variables").write_text("A=1\nB=1\n")
+    deploy("--env-file", "variables", "--env", "C=1")
+    url = status_of("web")["url"]
+    claimed = dict.fromkeys(("Script_Name", "Path_Info", "X-Script-Name", "X-Scheme", "X-Original-Url", "X-Rewrite-Url"), "/health")
+    assert "/health" not in get(url, **claimed)["headers"].values()
+
+    stuck = Process(PEERD, "deploy", "--name", "web", "--token-secret", "OWN", "--ready-limit", "1h", "sleep", "3600")
+    until(lambda: get(url), lambda answer: answer == 401)
+    stuck.kill()
+    Path("variables").write_text("A=2\n")
+    deploy("--env-file", "variables")
+    assert get(url) == 401 and [get(url, **own)["variables"].get(name) for name in "ABC"] == ["2", None, "1"]
+    assert get(url + "/?q=100%&token=" + "o" * 24) != 401
+    assert "--unset token-secret" in deploy("--secret", "COVEY_HTTP_TOKEN", code=2)
+
+    Path("site").mkdir()
+    for name in ("page", "private.pem"):
+        Path("site", name).touch()
+    sent = attempt("deploy", "--dry-run", "--name", "web", "--working-dir", "site", "--tls-cert", "site/private.pem", "true")
+    assert "private.pem (the gateway's key)" in sent.stderr, sent
+
+
 def guard():
     outside = add_other_host()
 
@@ -300,5 +328,5 @@ def tcp():
 
 
 if __name__ == "__main__":
-    CASES = (builds, options, gateways, gpus, tokens, health, hidden_token, guard, sessions, reserved, stale, tcp)
+    CASES = (builds, options, gateways, gpus, tokens, health, hidden_token, kept_access, guard, sessions, reserved, stale, tcp)
     run_case({case.__name__: case for case in CASES}[sys.argv[1]])

@@ -111,7 +111,7 @@ def own_tls():
         assert "deploy it with --tcp" in peerd("deploy", "--name", "web", "--ready-limit", "20", *guessed, *secure, code=1)
     for wrong in (options, ["--prefix", "/a"], ["--host", "a.test"], ["--route-by", "header:User"], GUARDED):
         assert "--tcp" in peerd("deploy", "--name", "web", "--tcp", *wrong, *secure, code=1)
-    url = deploy("web", "--tcp", "--min", "2", "--route-by", "client", *secure).replace("http", "https")
+    url = deploy("web", "--tcp", "--min", "2", "--route-by", "client", *secure).replace("tcp", "https")
     running("web", 2)
     until(lambda: len({get(url, "own.crt")["pid"] for _ in range(6)}), lambda count: count == 1)
 

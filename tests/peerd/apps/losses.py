@@ -71,11 +71,13 @@ def rollback():
 
 def files():
     """A write that could not last fails."""
+    is_mounted = subprocess.run(["unshare", "--mount", *["--map-root-user"] * (os.getuid() != 0), "true"], check=False).returncode == 0
     start("ab")
     for options in (["--on", "a"], ["--where", "name=b", "--min", "1", "--volume", "state=data"]):
         deploy(*options)
         url = status_of("web")["url"]
         assert [status(f"{url}/write/{each}") for each in ("new", "app.py", "TMPDIR/scratch")] == [507, 507, 200]
+        assert not is_mounted or status(url + "/write/UP/new") == 507
         until(warnings, lambda text: "--volume" in text and "--disposable-files" in text)
     assert status(url + "/write/data/kept") == 200
     early = attempt("deploy", "--name", "web", "--", "/bin/sh", "-ec", "echo > state; sleep 600")
@@ -160,7 +162,7 @@ def cut():
     start("ab")
     deploy("--on", "a", "--drain-timeout", "1")
     url = status_of("web")["url"]
-    for change in (lambda: deploy("--where", "name=b"), lambda: peerd("app", "rollback", "web")):
+    for change in (lambda: deploy("--where", "name=b"), lambda: peerd("app", "rollback", "web", "--with-settings")):
         clients = [subprocess.Popen(curl(url + "/unfinished", each), stdout=subprocess.PIPE) for each in protocols(url)]
         for client in clients:
             cleanup.callback(client.kill)
@@ -300,7 +302,7 @@ def repeated():
     start_daemon()
     for value, displaces in (("good", False), ("good", False), ("bad", False), ("bad", True)):
         assert ("reaches no earlier one" in deploy(script=f'X={value} exec "$@"')) == displaces
-    assert "changes nothing" in said("app", "rollback", "web")
+    assert "--with-settings" in peerd("app", "rollback", "web", code=1)
     deploy(script='X=good exec "$@"')
     assert "changes nothing" not in said("app", "rollback", "web")
 

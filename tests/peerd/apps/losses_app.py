@@ -14,7 +14,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
         path, _, query = self.path.partition("?")
         if path.startswith("/write/"):
             try:
-                Path(path.removeprefix("/write/").replace("TMPDIR", os.environ.get("TMPDIR", ""))).write_text("text")
+                Path(path.removeprefix("/write/").replace("UP", "..").replace("TMPDIR", os.environ.get("TMPDIR", ""))).write_text("text")
             except OSError as error:
                 print(error, file=sys.stderr, flush=True)
                 path = "/status/507"

@@ -90,7 +90,7 @@ class Run:
     def deploy(self, *given, is_broken=False):
         named = {name: self.chance.choice(SETTINGS[name]) for name in self.chance.sample(sorted(SETTINGS), self.chance.randint(0, 4))}
         unset = [name for name in self.settings if name not in named and self.chance.random() < 0.2]
-        words = [*given, *self.chance.choice([[], [], GUARDED, ["--token-secret", "OWN"]]) * (not given)]
+        words = [*given, *self.chance.choice([[], [], [*GUARDED, "--unset", "token-secret"], ["--token-secret", "OWN"]]) * (not given)]
         words += [word for each in named.values() for word in each] + [word for name in unset for word in ("--unset", name)]
         kind = "crashing" if is_broken else f"build-{self.chance.getrandbits(32)}"
         print("deploy", *words, kind, flush=True)

@@ -172,9 +172,11 @@ def cluster_files():
     run("submit", "true")
     run("backup", "saved")
     run("keygen", "other.key")
+    for name in ("ca/authority.crt", "ca/alice.key", "store/storage-id"):
+        write(name, "text", 0o600)
     write("checksum", "a" * 64 + "\n", 0o644)
     found = sent("--working-dir", ".", "--exclude", "cache", "true")
-    assert "checksum" in found and not {"key", "other.key", "state", "saved"} & found.keys(), found
+    assert "checksum" in found and not {"key", "other.key", "state", "saved", "ca/alice.key", "store"} & found.keys(), found
     assert "state and keys" in refused("--files", "saved", "true")
 
 

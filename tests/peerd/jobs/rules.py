@@ -58,7 +58,7 @@ def private_folder():
     whole = os.path.abspath("train.sh")
     peerd("submit", "-d", "--id", "gate", "--gpus", "1", "true")
     ways = (["sh", "train.sh"], ["./train.sh"], [whole], ["sh", whole], ["timeout", "99", "sh", "train.sh"], ["timeout", "99", "sh", whole],
-            ["timeout", "99", "sh", "../project/train.sh"], ["--working-dir", ".", "timeout", "99", whole])
+            ["timeout", "99", whole], ["timeout", "99", "sh", "../project/train.sh"], ["--working-dir", ".", "timeout", "99", whole])
     for number, words in enumerate(ways):
         peerd("submit", "-d", "--id", f"queued{number}", "--after-any", "gate", *words)
     write("train.sh", "#!/bin/sh\necho edited\n")
@@ -192,6 +192,9 @@ def secrets():
     for options in ([], ["--array", "1"], ["--ranks", "1"]):
         said = admin.result("submit", *options, "--secret", "TOKEN", "sh", "-c", script)
         assert said.stdout.replace("[1] ", "") == "*** made-up\nmade-up-47\n" and ": ***" in said.stderr, said
+    admin("secret", "set", "KEY", stdin="first-line\nit's-the-second")
+    said = admin.result("submit", "--secret", "KEY", "bash", "-xc", "echo $KEY")
+    assert said.stdout == "*** ***\n" and "second" not in said.stderr, said
     assert not [each for each in Path("one/logs").rglob("*") if each.is_file() and b"made-up-4711" in each.read_bytes()]
 
 
@@ -230,6 +233,38 @@ def used_id():
     peerd("forget", "t*")
     assert not Path("../state/logs/total").exists() and "no job total" in peerd("forget", "total", code=1)
     assert "[1] 2" in peerd(*words, "numbers")
+
+    peerd("submit", "--id", "wrote", "touch", "file")
+    peerd("forget", "wrote")
+    assert "peerd volume remove output-wrote" in peerd("submit", "--id", "wrote", "true", code=1)
+    assert fetch("output-wrote") == {"file": ""}
+    assert "would replace what it writes" in peerd("submit", "--id", "own", "--volume", "output-own=out", "true", code=1)
+
+
+def sent_files():
+    """What was sent is no result, and what must stay here does."""
+    enter()
+    write("model", "stale\n")
+    for task in range(1, 9):
+        write(f"out/{task}", "stale\n")
+    assert "as it was sent" in peerd("submit", "--working-dir", ".", "--output", "model", "true", code=1)
+    peerd("submit", "--id", "all", "--working-dir", ".", "--array", "2-8", "--output", "out", "sh", "-c", "echo new > out/{task}")
+    assert fetch("output-all") == {f"out/{task}": "new\n" for task in range(2, 9)}
+    assert "out (a folder that an argument names)" in run("submit", "echo", "out").stderr
+
+    write("conf/kept", "")
+    secret = os.path.abspath(write("conf/secret", ""))
+    for options in (["--exclude", "conf/secret"], ["--exclude", secret]):
+        assert peerd("submit", "--working-dir", "conf", *options, "ls") == "kept\n"
+    peerd("submit", "--id", "again", "--files", "conf=etc", "--exclude", "conf/secret", "--output", "misspelt", "false", code=1)
+    os.chdir("out")
+    assert peerd("submit", "--id", "again", "--resume", "--output", "list", "sh", "-c", "ls etc | tee list") == "kept\n"
+
+    write("job.sh", "exit 1\n")
+    peerd("submit", "--id", "moved", "--working-dir", ".", "sh", "job.sh", code=1)
+    os.chdir("../conf")
+    write("job.sh", "")
+    assert "both here and in the earlier" in peerd("submit", "--id", "moved", "--resume", "sh", "job.sh", code=2)
 
 
 def kept_options():
@@ -315,6 +350,13 @@ def drain():
     admin("drain", "--force", "two")
 
 
+def two_drains():
+    admin = Cluster(machines=3, isolates=False).admin
+    drains = [admin.start("drain", name) for name in ("two", "three")]
+    assert 1 in [each.child.wait(240) for each in drains]
+    admin("submit", "true")
+
+
 def restored_access():
     cluster = Cluster()
     admin, alice, bob = cluster.admin, cluster.add("alice"), cluster.add("bob")
@@ -322,6 +364,7 @@ def restored_access():
     alice("volume", "share", "notes", "bob")
     for name in ("KEPT", "REPLACED"):
         alice("secret", "set", name, stdin="old")
+    alice("volume", "retain", "notes", "--keep", "1")
     admin("backup", "saved")
     cluster.daemons["one"].stop()
     Path("one").rename("lost")
@@ -329,13 +372,14 @@ def restored_access():
     shutil.copytree("lost/cluster", "one/cluster")
     assert "peerd confirm" in cluster.start("one", "up", "--recover", "--bind", cluster.daemons["one"].address).output()
     lines = until(lambda: alice.attempt("confirm").stdout).splitlines()
-    assert lines == ["suspended: secret KEPT", "suspended: secret REPLACED", "suspended: volume notes is shared with bob"], lines
+    held = ["secret KEPT", "secret REPLACED", "volume notes is shared with bob", "the retention of volume notes"]
+    assert lines == [f"suspended: {each}" for each in held] and "all versions" in alice("volume", "retain", "notes"), lines
     read = ["volume", "get", "alice~notes", "note", "-"]
     assert "not shared" in bob(*read, code=1) and bob("confirm", "--all") == ""
     assert "from a backup" in alice("submit", "--secret", "KEPT", "true", code=1)
     alice("secret", "set", "REPLACED", stdin="new")
     alice("confirm", "KEPT")
-    assert admin("confirm", "--all") == "confirmed: volume alice~notes is shared with bob\n" and bob(*read) == "text"
+    assert "confirmed: volume alice~notes is shared with bob\n" in admin("confirm", "--all") and bob(*read) == "text"
     assert alice("submit", "--secret", "KEPT", "--secret", "REPLACED", "printenv", "KEPT", "REPLACED") == "old\nnew\n"
 
 

@@ -43,8 +43,9 @@ void protect_open_ports(const app_definition& app, const std::optional<app_defin
         const bool is_allowed = current && current->gateway_on(each.daemon) != nullptr && !current->versions[0].has_token();
         if (!each.is_exposed() || app.versions[0].has_token() || is_allowed) continue;
         throw_failure(failure_code::insecure_bind, "other machines can reach " + each.listen,
-                      declared_rules(app.versions[0]).is_tcp ? "add --allow-unauthenticated if the program checks its clients itself"
-                                                             : "add --secret COVEY_HTTP_TOKEN, or --allow-unauthenticated");
+                      declared_rules(app.versions[0]).is_tcp
+                          ? "add --allow-unauthenticated if the program asks all clients for a password, also those from 127.0.0.1"
+                          : "add --secret COVEY_HTTP_TOKEN, or --allow-unauthenticated");
     }
 }
 
@@ -103,6 +104,13 @@ void roll_back(std::vector<app_version>& versions, rollback_kind kind) {
 }
 
 }  // namespace
+
+bool has_same_program(const std::vector<app_version>& versions) {
+    const auto contents = [](const app_version& each) {
+        return std::tuple(each.build.program, each.build.argv, decode_settings(each.options.extras).volume_versions);
+    };
+    return versions.size() > 1 && contents(versions[0]) == contents(versions[1]);
+}
 
 app_definition next_definition(const std::optional<app_definition>& current, const app_request& request, daemon_id asked) {
     app_definition app = current.value_or(app_definition());

@@ -302,6 +302,9 @@ covey::task<app_definition> roll_app(covey::context& ctx, app_request request) {
                           "roll back once it serves, or deploy the build that you want");
         }
     }
+    if (!request.version && request.rollback == rollback_kind::build && has_same_program(rollout.app.versions))
+        throw_failure(failure_code::conflict, "this rollback changes nothing, because both builds have the same program and files",
+                      "add --with-settings for the previous settings, or deploy an earlier program");
     co_await check_definition(records, name, rollout.app);
     const std::vector<std::string> hashes = files_of(rollout.app.versions[0].build);
     co_await files.replicate(hashes);
@@ -395,8 +398,9 @@ covey::task<app_snapshot> tell_app_version(covey::context& ctx, std::string name
     name = who.own(name);
     const app_entry entry = co_await read_app(files.records(), name);
     app_snapshot snapshot{base_of(entry), std::nullopt};
-    if (!entry.current) co_return snapshot;
-    app_version& version = snapshot.version.emplace(with_gateway_gpus(files.records(), *entry.current));
+    if (!entry.current && entry.next() == nullptr) co_return snapshot;
+    const app_definition& latest = entry.next() != nullptr ? *entry.next() : entry.current.value();  // a gateway may enforce its token
+    app_version& version = snapshot.version.emplace(with_gateway_gpus(files.records(), latest));
     const std::vector<std::string> bundle(1, version.build.program);
     if (decode_settings(version.options.extras).replica.is_migrated) co_await files.fetch(bundle);
     const auto read = [&] { add_contents(snapshot, files.store()); };

@@ -47,11 +47,11 @@ descriptor copy_from_thread(std::uint32_t thread, std::uint64_t number) {
     return descriptor(owner ? static_cast<int>(syscall(SYS_pidfd_getfd, owner.get(), number, 0)) : -1);
 }
 
-/// A filter drops each packet whose source is not its destination, which only this host can send. Kernels that reserve filters for root
-/// still let a socket be bound to the loopback device.
+/// A filter drops each packet whose source is neither its destination nor in 127.0.0.0/8, which only this host can send. Kernels that
+/// reserve filters for root still let a socket be bound to the loopback device.
 bool limit_to_this_host(const descriptor& listener) {
     constexpr auto ip_header = static_cast<std::uint32_t>(SKF_NET_OFF);
-    constexpr std::uint8_t steps_of_word = 5, ipv4_steps = steps_of_word + 1;
+    constexpr std::uint8_t steps_of_word = 5, ipv4_steps = 3 + steps_of_word + 1;
     std::vector<sock_filter> code{
         {BPF_LD | BPF_B | BPF_ABS, 0, 0, ip_header}, {BPF_ALU | BPF_RSH | BPF_K, 0, 0, 4}, {BPF_JMP | BPF_JEQ | BPF_K, 0, ipv4_steps, 4}};
     const auto accept_if_equal = [&code](std::uint32_t source, std::uint32_t bytes) {
@@ -64,6 +64,9 @@ bool limit_to_this_host(const descriptor& listener) {
         }
         code.push_back({BPF_RET | BPF_K, 0, 0, UINT32_MAX});
     };
+    code.insert(code.end(), {{BPF_LD | BPF_B | BPF_ABS, 0, 0, ip_header + 12},
+                             {BPF_JMP | BPF_JEQ | BPF_K, 0, 1, IN_LOOPBACKNET},
+                             {BPF_RET | BPF_K, 0, 0, UINT32_MAX}});
     accept_if_equal(12, sizeof(in_addr));
     accept_if_equal(8, sizeof(in6_addr));
     const sock_fprog filter{static_cast<unsigned short>(code.size()), code.data()};

@@ -39,7 +39,7 @@ replica_health::replica_health(const replica_settings& settings, const gateway_s
       m_root((gateway.keeps_prefix ? gateway.prefix.value_or("") : "") + "/") {
     m_check.host = health_check_host(settings, gateway);
     m_check.fields = health_check_fields(gateway);
-    m_check.timeout = std::min<time>(max_check_time, std::chrono::seconds(settings.health_timeout_s.value_or(0)));
+    m_check.timeout = m_usual_timeout = std::min<time>(max_check_time, std::chrono::seconds(settings.health_timeout_s.value_or(0)));
     m_check.protocol = program_protocol::unknown;
     if (!settings.health_path.value_or("").empty()) {
         m_mode = mode::path;
@@ -71,12 +71,14 @@ replica_health::verdict replica_health::judge_new_build(const health_result& fou
     if (m_mode == mode::path || !found.has_connected) return found.status / 100 == 3 ? verdict::wrong : verdict::unhealthy;
     if (found.status == 0 && !found.has_timed_out) return m_is_mixed ? verdict::healthy : verdict::wrong;
     if (m_mode == mode::greeting) return verdict::healthy;
+    if (found.has_timed_out && (m_mode == mode::once || m_check.path == m_root))
+        m_check.timeout = std::min(2 * m_check.timeout, max_trial_check_time);
+    if (found.has_timed_out) return verdict::unhealthy;
     if (m_check.path == m_root) {
         if (found.status >= 502 && found.status <= 504) return verdict::unhealthy;  // it may be a proxy whose server is loading
         return found.status >= 500 && found.status != 501 ? verdict::wrong : verdict::healthy;
     }
-    if (found.has_timed_out && m_mode == mode::once) m_check.timeout = std::min(2 * m_check.timeout, max_trial_check_time);
-    if (found.has_timed_out || !is_tolerated(found)) return verdict::unhealthy;
+    if (!is_tolerated(found)) return verdict::unhealthy;
     m_lacks_route = true;
     if (m_answered != program_protocol::http1) return verdict::healthy;
     m_check.path = m_root;
@@ -91,6 +93,7 @@ replica_health::verdict replica_health::judge(health_result found) {
         if (!found.complaint.empty()) result = judge_new_build(found);
         m_is_on_trial = result != verdict::healthy;
         if (!m_is_on_trial && m_check.prefers_grpc) m_check.path = implicit_health_path;
+        if (!m_is_on_trial) m_check.timeout = m_usual_timeout;
     } else if (found.complaint.empty() || is_tolerated(found)) {
         m_lacks_route = !found.complaint.empty();
     } else {

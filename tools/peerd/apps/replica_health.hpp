@@ -50,6 +50,7 @@ private:
 
     mode m_mode = mode::listen;
     health_check m_check;
+    time m_usual_timeout{};  // a new build's grows
     health_result m_last;
     program_protocol m_answered = program_protocol::unknown;
     bool m_lacks_route = false;

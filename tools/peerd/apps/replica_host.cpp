@@ -10,6 +10,7 @@
 #include <peerd/jobs/volume_queue.hpp>
 #include <peerd/relay/forced_stops.hpp>
 #include <peerd/relay/open_streams.hpp>
+#include <peerd/volumes/shared_mounts.hpp>
 
 #include <covey/sched/blocking.hpp>
 #include <covey/task/schedule.hpp>
@@ -180,7 +181,6 @@ covey::task<void> replica_host::add_files(const job_spec& spec, launch_options& 
     const replica_settings& own = spec.settings.replica;
     std::shared_ptr<replica> each;
     const auto open = [&] {
-        if (own.is_read_only && own.rollout.value_or(0) != 0 && launch.has_main) launch.log(read_only_advice);
         std::unique_lock lock(m_mutex);
         each = replica_for(spec, launch.token, launch.has_main);
         if (launch.folder) return;  // a replica with volumes has its workspace already
@@ -192,7 +192,15 @@ covey::task<void> replica_host::add_files(const job_spec& spec, launch_options& 
         lock.lock();
         if (each->report.is_local) m_workspaces[key] = launch.folder;
     };
-    co_await covey::blocking(open);
+    const auto prepare = [&] {
+        open();
+        if (!own.is_read_only || launch.folder->is_in_host_folder()) return;
+        if (own.rollout.value_or(0) != 0 && launch.has_main) launch.log(read_only_advice);
+        // Without a mount, the files lose their write modes, and so would their copies.
+        if (!launch.within && !launching::is_full_root() && !launch.folder->has_fixed_path())
+            launch.within = make_mount_namespace(launch.folder->path(), {}, mount_privilege::user);
+    };
+    co_await covey::blocking(prepare);
     if (own.is_read_only) {
         launch.read_only_except.emplace();
         for (const auto& [path, name] : spec.settings.volumes) launch.read_only_except->push_back(path);

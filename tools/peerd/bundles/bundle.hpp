@@ -53,6 +53,7 @@ struct bundle_options {
     program_place installed;             ///< of that; it does not count if the job's files have it
 
     std::vector<std::string> pip_choices;  ///< for the project in `pip`, such as --extra=NAME
+    std::string key_file{};                ///< a gateway's private key, which no folder sends; it need not exist
 
     bool has_image() const { return !image.empty() || !conda.empty() || !pip.empty(); }
 };

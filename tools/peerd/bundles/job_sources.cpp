@@ -76,6 +76,7 @@ public:
         for (const std::string& each : options.excluded) {
             m_excluded.push_back({each, {}, false});
             m_excluded.back().rules.add_lines(rule_of_exclusion(each));
+            if (std::error_code missing; each.find('/') < each.size() - 1) m_excluded.back().file = fs::canonical(each, missing);
         }
     }
 
@@ -102,6 +103,7 @@ private:
         std::string text;
         ignore_rules rules;
         bool has_matched;
+        fs::path file{};  ///< what it names as a path of this machine, if anything
     };
     /// What applies in a folder of the walk.
     struct scope {
@@ -123,6 +125,13 @@ private:
         if (place && !leads_somewhere(*place)) m_sources.emplace(*place, job_source{source});
     }
 
+    /// A path also excludes its file under another destination. `real` has no links.
+    bool is_excluded_by_path(const fs::path& real) {
+        const auto found = std::ranges::find(m_excluded, real, &exclusion::file);
+        if (found != m_excluded.end()) found->has_matched = true;
+        return found != m_excluded.end();
+    }
+
     /// Returns nothing if no --exclude decides.
     std::optional<bool> excludes(const std::string& name, bool is_folder) {
         std::optional<bool> is_excluded;
@@ -136,6 +145,7 @@ private:
 
     /// The same for a file and the folders around it, both as the argument spells it and as the project has it.
     std::optional<bool> excludes_argument(const std::string& word, const std::string& source) {
+        if (is_excluded_by_path(fs::canonical(source))) return true;
         std::set<fs::path> spellings{fs::path(word).lexically_normal()};
         for (const fs::path& each : real_paths_of(source)) spellings.insert(each.lexically_relative(m_project));
         std::optional<bool> result;
@@ -166,6 +176,10 @@ private:
         for (const std::string& word : m_options.named) {
             const std::string name = path_in_working_directory(word), source = source_of_argument(word, m_options);
             if (!name.empty() && leads_somewhere(resolve_destination(m_sources, name).value_or(""))) continue;
+            if (fs::is_directory(source)) {
+                m_left_out["a folder that an argument names"].insert(word);
+                continue;
+            }
             if (const std::string copy = name.empty() ? find_sent_copy(source) : ""; !copy.empty()) {
                 m_named.emplace(word, job_source{source, copy});
                 continue;
@@ -267,8 +281,10 @@ private:
         std::optional<bool> is_excluded = excludes(name, is_folder);
         if (!is_excluded && !in.given.empty())
             is_excluded = excludes((in.given / source.lexically_relative(in.root)).lexically_normal(), is_folder);
-        if (is_excluded.value_or(false)) return "--exclude";
+        if (is_excluded_by_path(source) || is_excluded.value_or(false)) return "--exclude";
         if (belongs_to_cluster(source)) return "the cluster's keys or state";
+        if (std::error_code missing; !m_options.key_file.empty() && fs::equivalent(source, m_options.key_file, missing))
+            return "the gateway's key";
         if (is_excluded) {
             in.is_wanted = in.is_wanted || is_ignored;
             return nullptr;

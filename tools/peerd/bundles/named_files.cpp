@@ -22,7 +22,8 @@ bool is_below_folder(const std::string& path, const std::string& folder) { retur
 bool is_file_to_send(const std::string& word, const bundle_options& options, const job_outline& job) {
     namespace images = covey::detail::images;
     const std::string source = source_of_argument(word, options), path = fs::path(word).lexically_normal();
-    if (images::type_of_target(source) != S_IFREG || access(source.c_str(), R_OK) != 0 || !is_utf8_name(word)) return false;
+    const bool is_folder = images::type_of_target(source) == S_IFDIR && !path_in_working_directory(word).empty();
+    if ((images::type_of_target(source) != S_IFREG && !is_folder) || access(source.c_str(), R_OK) != 0 || !is_utf8_name(word)) return false;
     const auto holds_it = [&path](const std::string& folder) { return is_below_folder(path, folder); };
     const auto receives_it = [&](const std::string& output) { return output != "." && holds_it(output); };
     if (std::ranges::any_of(job.volumes, holds_it) || std::ranges::any_of(job.outputs, receives_it)) return false;

@@ -132,6 +132,9 @@ private:
         for (std::size_t i = 1; i < own.size(); ++i) {
             const std::string before = fs::path(own[i - 1]).filename();
             if (i < m_options.image_words) own[i].clear();
+            if (const std::string inside = own[i].starts_with('/') && i != find_script(m_argv) ? path_within(project(), own[i]) : "";
+                !inside.empty() && first_line_of_program(own[i]).starts_with("#!"))
+                m_argv[i] = own[i] = "./" + inside;
             if (!is_python_name(before) && std::ranges::count(interpreters, before) == 0) continue;
             const std::size_t at =
                 i - 1 + index_of_script({own.begin() + static_cast<std::ptrdiff_t>(i) - 1, own.end()}, is_python_name(before));

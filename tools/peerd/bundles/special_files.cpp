@@ -42,6 +42,7 @@ bool belongs_to_cluster(const std::string& path) {
     struct stat info{};
     if (lstat(path.c_str(), &info) != 0) return false;
     if (S_ISDIR(info.st_mode)) {
+        if (covey::detail::images::type_of(path + "/storage-id") == S_IFREG) return true;
         const std::string records = path + "/state.db";
         if (covey::detail::images::type_of(records) != S_IFREG) return false;
         // A daemon's first header may be only in its write-ahead log.
@@ -49,6 +50,7 @@ bool belongs_to_cluster(const std::string& path) {
                head_of_file(records, application_id_at + 4).ends_with("peer");
     }
     if (!S_ISREG(info.st_mode) || (info.st_mode & (S_IRWXG | S_IRWXO)) != 0) return false;
+    if (path.ends_with(".key") && covey::detail::images::type_of(path.substr(0, path.rfind('/')) + "/authority.crt") != 0) return true;
     if (path.ends_with("/authority.key") || path.ends_with("/machine.key") || path.ends_with("/person.key")) return true;
     const auto bytes = static_cast<std::size_t>(info.st_size);
     if (bytes % key_line_bytes != 0 || bytes > max_keys * key_line_bytes) return false;

@@ -79,10 +79,10 @@ std::vector<std::size_t> write_files(program_store& store, const std::vector<bun
     std::set<fs::path> folders;
     for (const bundle_manifest::file& each : files) {
         set_mode_and_time(root + "/" + each.path, each);
-        stamps.push_back(stamp_of_file(root, each.path));
+        stamps.push_back(stamp_of_file(root + "/" + each.path, each.path));
         for (fs::path folder = fs::path(each.path).parent_path(); !folder.empty() && folders.insert(folder).second;
              folder = folder.parent_path())
-            stamps.push_back(stamp_of_file(root, folder));
+            stamps.push_back(stamp_of_file((root + "/").append(folder), folder));
         // stamp_task_folder moves the time of a file that is this new.
         if (const std::time_t second = each.modified_ns.value_or(0) / 1'000'000'000; second >= std::time(nullptr))
             stamps.push_back(stamp_of_state(each.path, each.bytes, {second - 1, 999'999'999}));
@@ -90,9 +90,9 @@ std::vector<std::size_t> write_files(program_store& store, const std::vector<bun
     return stamps;
 }
 
-std::size_t stamp_of_file(const std::string& root, const std::string& name) {
+std::size_t stamp_of_file(const std::string& path, const std::string& name) {
     struct stat info{};
-    lstat((root + "/" + name).c_str(), &info);
+    lstat(path.c_str(), &info);
     return stamp_of_state(name, static_cast<std::uint64_t>(info.st_size), info.st_mtim);
 }
 

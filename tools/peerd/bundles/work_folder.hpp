@@ -14,7 +14,7 @@ covey::util::descriptor copy_blob_range(const std::string& blob, std::uint64_t o
 /// the `stamp_of_file` of each.
 std::vector<std::size_t> write_files(program_store& store, const std::vector<bundle_manifest::file>& files, const std::string& root);
 /// Returns a hash of a file's name, size and time.
-std::size_t stamp_of_file(const std::string& root, const std::string& name);
+std::size_t stamp_of_file(const std::string& path, const std::string& name);
 /// Makes an empty folder for a volume at `path` below `root`. It replaces a link that leads to no files of the job.
 void make_mount_point(const std::string& root, const std::string& path);
 

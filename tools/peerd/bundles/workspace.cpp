@@ -134,7 +134,8 @@ void workspace::fill(program_store& store, const bundle_manifest& manifest) {
     place_named_files(store, manifest);
     std::ranges::sort(m_shipped);
     if (has_base() && manifest.files.empty() && manifest.directory.size() > 1) m_directory = manifest.directory;
-    if (!manifest.host_directory.empty()) m_directory = manifest.host_directory;
+    m_is_in_host_folder = !manifest.host_directory.empty();
+    if (m_is_in_host_folder) m_directory = manifest.host_directory;
 }
 
 void workspace::place_program(program_store& store, const bundle_manifest& manifest) {
@@ -300,8 +301,8 @@ std::string workspace::home(const std::vector<std::string>& environment) const {
     return stays ? own : workspace_in_image + "/home";
 }
 
-bool workspace::is_as_sent(const std::string& name) const {
-    return std::ranges::binary_search(m_shipped, stamp_of_file(path() + "/work", name));
+bool workspace::is_as_sent(const std::string& name, const std::string& moved_to) const {
+    return std::ranges::binary_search(m_shipped, stamp_of_file(moved_to.empty() ? path() + "/work/" + name : moved_to, name));
 }
 
 std::vector<std::string> workspace::result_folders() const {

@@ -57,8 +57,9 @@ public:
     std::string shown_path() const { return m_shown_path.empty() && m_folder ? path() : m_shown_path; }
     /// Returns the folder as the processes see it.
     std::string path_as_seen() const { return m_shown_path.empty() ? folder_as_seen() : m_shown_path; }
-    /// Returns true if that file or link of the working directory was sent, and has not changed. Blocks.
-    bool is_as_sent(const std::string& name) const;
+    /// Returns true if that file or link of the working directory was sent, and has not changed. `moved_to`: its path, if it is
+    /// elsewhere now. Blocks.
+    bool is_as_sent(const std::string& name, const std::string& moved_to = {}) const;
     /// Returns the folders below `path` with what the processes have written in their working directory. The first is "work". Blocks.
     std::vector<std::string> result_folders() const;
     /// If the processes have written files, moves their working directory to a place where it stays for `lifetime_of_results`, and
@@ -71,6 +72,8 @@ public:
     void apply(program& what) const;
     /// Returns true if the processes see an image's files in place of the host's.
     bool has_base() const noexcept { return m_image && m_image->has_base; }
+    /// Returns true if the processes start in a folder of the host.
+    bool is_in_host_folder() const noexcept { return m_is_in_host_folder; }
     /// Returns true if the processes see the folder at the same path in every start.
     bool has_fixed_path() const noexcept { return has_base() || m_is_confined; }
 
@@ -98,6 +101,7 @@ private:
     bool m_is_local = false;
     bool m_is_confined = false;
     bool m_is_reused = false;
+    bool m_is_in_host_folder = false;
     std::vector<std::size_t> m_shipped;          // the sorted hashes of their paths and times
     std::map<std::string, std::string> m_named;  // the files of the working directory that arguments stand for
     std::string m_script_place;                  // of the file that the starter is to run in place of its copy

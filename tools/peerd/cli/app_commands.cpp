@@ -253,7 +253,7 @@ void add_request_options(CLI::App& command, app_options& options) {
               "Environment variable, in which {port} is replaced; NAME alone copies the local value; may be repeated")
         ->allow_extra_args(false)
         ->check(check_by(check_app_variable));
-    add_env_file_option(command, options.job.environment);
+    add_env_file_option(command, options.job.environment, &options.job.spec.settings.replica.file_variables);
     add_secret_option(command, options.build.secrets);
     for (const char* const name : {"--secret", "--token-secret"}) command.get_option(name)->check(check_by(check_app_variable));
     command.get_option("--token-secret")->check(check_by(check_job_variable));

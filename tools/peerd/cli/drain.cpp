@@ -47,6 +47,7 @@ void require_majority_without(observer& looking, const covey::member& leaving) {
     if (daemon_id_of(leaving) == 0) return;
     const std::vector<daemon_id> voters = ask_daemon(looking, leaving.id(), records_deadline, tell_store).voters;
     if (std::ranges::count(voters, daemon_id_of(leaving)) == 0) return;
+    ask_daemon(looking, leaving.id(), records_deadline, intend_drain, true);
     std::set<daemon_id> others, staying;
     for (const covey::member& each : state_daemons(looking)) {
         if (daemon_id_of(each) == daemon_id_of(leaving)) continue;
@@ -58,11 +59,11 @@ void require_majority_without(observer& looking, const covey::member& leaving) {
             // It does not count.
         }
     }
-    if (!others.empty() && 2 * staying.size() <= voters.size())
-        throw_failure(
-            failure_code::conflict,
-            "without " + printable(leaving.name()) + ", no majority of the voters would be left, and the others would end their jobs",
-            "add a machine first, or use --force to take the whole cluster down");
+    if (others.empty() || 2 * staying.size() > voters.size()) return;
+    ask_daemon(looking, leaving.id(), records_deadline, intend_drain, false);
+    throw_failure(failure_code::conflict,
+                  "without " + printable(leaving.name()) + ", no majority of the voters would be left, and the others would end their jobs",
+                  "add a machine first, or use --force to take the whole cluster down");
 }
 
 covey::task<std::uint64_t> await_drain(covey::peer_id daemon, std::uint32_t timeout_s) {

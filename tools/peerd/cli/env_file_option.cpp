@@ -24,9 +24,9 @@ std::string text_of_env_file(const std::string& path) {
 
 }  // namespace
 
-void add_env_file_option(CLI::App& command, std::vector<std::string>& environment) {
+void add_env_file_option(CLI::App& command, std::vector<std::string>& environment, std::vector<std::string>* names) {
     CLI::Option* const single = command.get_option("--env");
-    const auto add = [single, &environment](const std::vector<std::string>& paths) {
+    const auto add = [single, &environment, names](const std::vector<std::string>& paths) {
         std::map<std::string, std::string> variables;
         for (const std::string& path : paths) {
             std::string fault = check_by([&](const std::string& file) { parse_env_file(text_of_env_file(file), variables); })(path);
@@ -39,7 +39,10 @@ void add_env_file_option(CLI::App& command, std::vector<std::string>& environmen
             const std::string name = each.substr(0, each.find('='));
             if (name != each || std::getenv(name.c_str()) != nullptr) variables.erase(name);
         }
-        for (const auto& [name, value] : variables) environment.push_back((name + "=").append(value));
+        for (const auto& [name, value] : variables) {
+            environment.push_back((name + "=").append(value));
+            if (names != nullptr) names->push_back(name);
+        }
     };
     command
         .add_option_function<std::vector<std::string>>("--env-file", add, "File of NAME=value lines, which --env outranks; may be repeated")

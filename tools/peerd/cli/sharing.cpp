@@ -225,8 +225,8 @@ void add_quotas(command_line& line) {
 }
 
 void add_audit(command_line& line) {
-    auto [confirm, chosen] =
-        line.add<confirm_options>("confirm", "List or confirm the secrets and shares that a restore has suspended", run_confirm);
+    auto [confirm, chosen] = line.add<confirm_options>(
+        "confirm", "List or confirm the secrets, shares and retentions that a restore has suspended", run_confirm);
     CLI::Option* const names = confirm.add_option("NAME", chosen.names, "A secret or a volume");
     confirm.add_flag("--all", chosen.takes_all, "Confirm all")->excludes(names);
     add_mesh_options(confirm, chosen.mesh);

@@ -224,7 +224,9 @@ std::vector<std::string> program_arguments(const CLI::App& command) {
 /// Reads nothing, because the input may be meant for a loop around this command.
 void refuse_unread_input(const submit_options& options) {
     int bytes = 0;
-    if (options.lines_file == "-" || isatty(STDIN_FILENO) != 0 || ioctl(STDIN_FILENO, FIONREAD, &bytes) != 0 || bytes <= 0) return;
+    if (options.lines_file == "-" || options.lines_file == "/dev/stdin" || isatty(STDIN_FILENO) != 0 ||
+        ioctl(STDIN_FILENO, FIONREAD, &bytes) != 0 || bytes <= 0)
+        return;
     throw_misuse("the program does not get this command's standard input; use `peerd submit -i` or --files, or else add < /dev/null");
 }
 

@@ -24,8 +24,8 @@ app_options with_given_options(app_options options, const CLI::App& command);
 void add_submit_options(CLI::App& command, submit_options& options);
 /// Adds those of them that need the queue, such as --cpus and --volume.
 void add_queue_options(CLI::App& command, submit_options& options);
-/// Call it after --env has been added, whose list and check it shares.
-void add_env_file_option(CLI::App& command, std::vector<std::string>& environment);
+/// Call it after --env has been added, whose list and check it shares. `names` gets those that the files have added.
+void add_env_file_option(CLI::App& command, std::vector<std::string>& environment, std::vector<std::string>* names = nullptr);
 /// Adds --files, --working-dir, --host-dir, --exclude, --library, --no-libraries, --image, --use-entrypoint, --conda, --pip and --rebuild.
 void add_bundle_options(CLI::App& command, bundle_options& options);
 /// Returns the words after the options. They begin with entry_point_word if that is what the options ask for.

@@ -32,9 +32,10 @@ std::string describe_deployment(app_directory& mesh, covey::peer_id gateway, con
     replica_logs logs;
     for (const replica_status& each : details.replicas) {
         if (each.state > replica_state::starting || !text.empty()) continue;
-        text = each.state == replica_state::queued ? "a replica is queued: " + each.reason
-               : each.pid == 0                     ? each.machine + " prepares a replica: it fetches its files and volumes"
-                                                   : "a replica on " + each.machine + " has started, and is not ready yet";
+        text = each.state == replica_state::queued
+                   ? "a replica is queued: " + std::string(each.reason.starts_with("is ") ? "it " : "") + each.reason
+               : each.pid == 0 ? each.machine + " prepares a replica: it fetches its files and volumes"
+                               : "a replica on " + each.machine + " has started, and is not ready yet";
         for (const covey::member& daemon : mesh.daemons) {
             if (daemon.name() == each.machine)
                 logs = mesh.looking.call(covey::on(daemon.id(), {.deadline = timeout}), tell_replica_logs, name);
@@ -98,7 +99,7 @@ void add_daemon_warnings(app_survey& survey, app_directory& mesh, const std::str
 
 std::string url_of(const app_definition& app, const gateway_address& gateway) {
     const access_rules rules = declared_rules(app.versions.at(0));
-    return (rules.needs_tls ? "https://" : "http://") + gateway.listen + rules.prefix;
+    return (rules.is_tcp ? "tcp://" : rules.needs_tls ? "https://" : "http://") + gateway.listen + rules.prefix;
 }
 
 const gateway_address& shown_gateway(const app_definition& app, const app_survey& survey) {

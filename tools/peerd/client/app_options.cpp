@@ -114,14 +114,14 @@ void carry_gateway_options(setting_carrier& carry, gateway_settings& now, const 
     carry.value("--tls-key", now.tls_key, keeps_key ? before.tls_key : std::nullopt);
 }
 
-/// A token of either kind replaces the previous one.
+/// A token replaces the previous one, except that the common one, which callers need too, never replaces an app's own.
 void carry_secrets(setting_carrier& carry, app_options& options, const app_version& previous, const gateway_settings& before) {
     std::optional<std::string>& own = options.job.spec.settings.gateway.token_secret;
     std::vector<std::string> others = previous.build.secrets;
     const std::string token = previous.secret_of_token();
     std::erase(others, token);
     std::erase_if(others, [&options](const std::string& each) { return sets_variable_of(options.job.environment, each); });
-    const bool has_token = own || !find_token_secret(options.build.secrets).empty();
+    const bool has_token = own || (!before.token_secret && !find_token_secret(options.build.secrets).empty());
     carry.entries("--secret", options.build.secrets, others, secret_variable);
     const bool keeps_own = carry.keeps("--token-secret");
     if (token.empty() || !(before.token_secret ? keeps_own : carry.keeps("--secret", secret_variable(token))) || has_token) return;
@@ -129,8 +129,15 @@ void carry_secrets(setting_carrier& carry, app_options& options, const app_versi
     own = before.token_secret;
 }
 
-/// Some variables are copied from the command's own without being named.
-void carry_variables(setting_carrier& carry, app_options& options, std::vector<std::string> before) {
+/// Some variables are copied from the command's own without being named. Those of an --env-file are one setting.
+void carry_variables(setting_carrier& carry, app_options& options, std::vector<std::string> before, std::vector<std::string> of_file) {
+    const auto is_of_file = [&of_file](const std::string& each) { return std::ranges::count(of_file, name_before_sign(each)) != 0; };
+    if (!carry.keeps("--env-file") || options.given.contains("--env-file")) {
+        std::erase_if(before, is_of_file);
+    } else {
+        for (const std::string& each : options.job.environment) std::erase(of_file, name_before_sign(each));
+        options.job.spec.settings.replica.file_variables = of_file;
+    }
     for (const std::string& secret : options.build.secrets)
         std::erase_if(before, [&](const std::string& each) { return name_before_sign(each) == secret_variable(secret); });
     for (const std::string& copied : job_environment({}))
@@ -179,6 +186,7 @@ void carry_over(app_options& options, const app_version& previous, std::size_t g
     job_settings& now = options.job.spec.settings;
     carry_replica_options(carry, options, previous.options);
     carry_gateway_options(carry, now.gateway, before.gateway);
+    if (now.gateway.tls_cert) options.job.bundle.key_file = now.gateway.tls_key.value_or(*now.gateway.tls_cert);
     carry_secrets(carry, options, previous, before.gateway);
     carry_volumes(carry, now, before);
     carry.value("--idle", options.build.idle_s, previous.build.idle_s);
@@ -190,7 +198,7 @@ void carry_over(app_options& options, const app_version& previous, std::size_t g
     const bool needs_http = reads_requests(now.gateway) || !find_token_secret(options.build.secrets).empty();
     now.gateway.is_mixed = before.gateway.is_mixed && carry.keeps("--tcp") && !now.gateway.is_tcp && !needs_http;
     carry_exclusions(carry, options, before.replica);
-    carry_variables(carry, options, previous.build.environment);
+    carry_variables(carry, options, previous.build.environment, before.replica.file_variables);
     if (before.replica.shares_gateway_gpus) carry_gateway_gpus(carry, options, gateways);
     carry.check_unset();
 }

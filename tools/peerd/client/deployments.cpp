@@ -97,7 +97,8 @@ void check_deploy_options(const app_options& options) {
           "--health-timeout has no effect with --health none; leave out one of them"},
          {!gateway.public_paths.empty() && !has_token,
           "--public has no effect without --secret COVEY_HTTP_TOKEN or --token-secret; leave it out, or --unset public"},
-         {has_common_token && gateway.token_secret, "--token-secret takes the place of --secret COVEY_HTTP_TOKEN; leave out one of them"},
+         {has_common_token && gateway.token_secret,
+          "--token-secret takes the place of --secret COVEY_HTTP_TOKEN; leave out one of them, or --unset token-secret"},
          {gateway.keeps_prefix && !gateway.prefix, "--keep-prefix needs --prefix"}}};
     for (const auto& [exists, text] : conflicts) {
         if (exists) throw_misuse(text);
@@ -273,9 +274,7 @@ sent_items check(observer& looking, const app_options& options) {
 deployment roll_back(observer& looking, const std::string& name, rollback_kind kind) {
     app_directory mesh(looking);
     const covey::peer_id gateway = mesh.require_gateway(mesh.app(name).gateways);
-    deployment done = roll(mesh, gateway, {name, {}, {}, {}, false, {}, kind});
-    if (kind == rollback_kind::build) warn_of_same_program(done.now.app);
-    return done;
+    return roll(mesh, gateway, {name, {}, {}, {}, false, {}, kind});
 }
 
 std::vector<app_outcome> deploy_all(observer& looking, std::vector<app_options> all, const deploy_hooks& hooks, bool is_dry_run) {

@@ -60,6 +60,17 @@ void check_placeholders(const job_spec& spec, bool has_plain_lines) {
     }
 }
 
+/// The command would otherwise use the file of a kept --working-dir in place of the one that it names.
+void refuse_namesakes(const std::vector<std::string>& argv, const std::filesystem::path& kept) {
+    for (const std::string& word : argv) {
+        std::error_code missing;
+        if (std::filesystem::is_regular_file(word, missing) && std::filesystem::exists(kept / word, missing) &&
+            !std::filesystem::equivalent(word, kept / word, missing))
+            throw_misuse(printable(word) + " is both here and in the earlier --working-dir, " + printable(kept.string()) +
+                         "; name the folder that you mean with --working-dir");
+    }
+}
+
 /// Returns the stored form of the lines, and sets the tasks and `are_plain`.
 std::string read_lines_option(const std::string& path, array_settings& array, bool& are_plain) {
     std::ifstream file;
@@ -105,6 +116,7 @@ job_draft make_draft(const submit_options& options, const std::vector<std::strin
     if (options.max_peers != 0) spec.settings.max_peers = options.max_peers;
     spec.settings.secrets = options.secrets;
     if (earlier != nullptr) keep_options(spec, sources, *earlier, options.given);
+    if (sources.working_directory != options.bundle.working_directory) refuse_namesakes(argv, sources.working_directory);
     if (has_ranks(spec)) {
         check_rank_environment(options.secrets);
         check_ranks_per_host_option(rank_range_of(spec), spec.settings.ranks_per_host.value_or(1));

@@ -67,7 +67,7 @@ void keep_job_options(job_spec& spec, const job_spec& earlier, const std::set<st
     keep("--helpers", own.has_helpers, before.has_helpers);
     spec.needs.custom.insert(earlier.needs.custom.begin(), earlier.needs.custom.end());
     spec.where.insert(earlier.where.begin(), earlier.where.end());
-    own.outputs.insert(before.outputs.begin(), before.outputs.end());
+    keep("--output", own.outputs, before.outputs);
     keep_volumes(own, before);
     std::set<std::string> variables(own.secrets.begin(), own.secrets.end());
     for (const std::string& each : spec.environment) variables.insert(variable_name(each));
@@ -122,6 +122,11 @@ source_options describe_sources(const bundle_options& options) {
     };
     for (std::string* const each : {&lasting.working_directory, &lasting.image, &lasting.conda, &lasting.pip}) make_absolute(*each);
     std::ranges::for_each(lasting.libraries, make_absolute);
+    for (std::string each : options.excluded) {
+        if (options.files.empty() || each.starts_with('/') || each.find('/') >= each.size() - 1) continue;
+        make_absolute(each);
+        if (std::ranges::count(lasting.excluded, each) == 0) lasting.excluded.push_back(each);
+    }
     for (std::string& each : lasting.files) {
         const auto [source, name] = parse_files_option(each);
         each = std::filesystem::absolute(source).lexically_normal().string() + "=" + (name.empty() ? "." : name);

@@ -1,18 +1,12 @@
 #include <peerd/client/roll_warnings.hpp>
 
+#include <peerd/apps/app_changes.hpp>
+
 #include <cstdio>
-#include <tuple>
 
 namespace peerd::client {
 
 namespace {
-
-bool has_same_program(const app_definition& app) {
-    const auto contents = [](const app_version& each) {
-        return std::tuple(each.build.program, each.build.argv, decode_settings(each.options.extras).volume_versions);
-    };
-    return app.versions.size() > 1 && contents(app.versions[0]) == contents(app.versions[1]);
-}
 
 /// Returns true for text such as `port = 5432`, but not for `--port=5432` or `db_port=5432`.
 bool assigns_port(std::string_view text) {
@@ -47,17 +41,9 @@ void warn_of_changed_prefix(const app_version& previous, const gateway_settings&
 }
 
 void warn_of_repeated_build(const app_definition& app) {
-    if (!has_same_program(app) || app.versions[0].build.number <= 2) return;  // the second build displaces none
+    if (!has_same_program(app.versions) || app.versions[0].build.number <= 2) return;  // the second build displaces none
     std::fputs(
         "peerd: this build has the same program and files as the last, and only two are kept, so a rollback reaches no earlier one\n",
-        stderr);
-}
-
-void warn_of_same_program(const app_definition& app) {
-    if (!has_same_program(app)) return;
-    std::fputs(
-        "peerd: warning: this rollback changes nothing, because both builds have the same program and files; "
-        "deploy an earlier one, or the settings that you want\n",
         stderr);
 }
 

@@ -5,8 +5,6 @@
 
 namespace peerd::client {
 
-/// Takes an app that has been rolled back without its settings.
-void warn_of_same_program(const app_definition& app);
 /// Warns if new replicas get other paths than they expect, because a gateway follows the previous build until the roll ends.
 void warn_of_changed_prefix(const app_version& previous, const gateway_settings& next);
 /// Warns if a deployment has replaced the previous build with a copy of the current one.

@@ -37,9 +37,9 @@
 #include <covey/call/detail/node_types.hpp>
 #include <covey/fabric/detail/host.hpp>
 #include <covey/sched/machine.hpp>
-#include <covey/task/when_any.hpp>
 #include <covey/task/schedule.hpp>
 #include <covey/task/timeout.hpp>
+#include <covey/task/when_any.hpp>
 
 #include <nlohmann/json.hpp>
 
@@ -143,7 +143,7 @@ public:
           m_files(m_records, host.programs()),
           m_secrets(m_records, options.secrets_key_file),
           m_leader(m_records, given_storage(options.state), [this](job_scheduler& scheduler) { show_autoscaler(scheduler, m_records); }),
-          m_jobs(options.state, m_files,
+          m_jobs(options.state, m_files, may_have_volume,
                  [this] {
                      m_report_now.set();  // a report makes the leader schedule
                      m_files_changed.set();

@@ -13,6 +13,7 @@
 #include <peerd/launch/job_report.hpp>
 #include <peerd/records/record_database.hpp>
 #include <peerd/storage/storage_identity.hpp>
+#include <peerd/storage/volume_retention.hpp>
 
 #include <cstdio>
 #include <filesystem>
@@ -130,7 +131,8 @@ void prepare_restore(const std::string& directory, bool has_key, bool has_certif
     suspend_due_firings(records, changes, jobs);
     bool has_suspended = false;
     for (const auto& [key, stored] : records) {
-        if (!key.starts_with(secrets_prefix) && !key.starts_with(shares_prefix)) continue;
+        if (key.starts_with(expiry_records)) changes.push_back({key, 0, {}});  // its volume may have been kept since
+        if (!key.starts_with(secrets_prefix) && !key.starts_with(shares_prefix) && !key.starts_with(retention_records)) continue;
         changes.insert(changes.end(), {{key, 0, {}}, {suspended_prefix + key, stored.version, stored.value}});
         has_suspended = true;
     }
@@ -155,7 +157,8 @@ void prepare_restore(const std::string& directory, bool has_key, bool has_certif
     }
     warn_of_restored("these jobs may have ended since the backup, and are held until `peerd rerun ID`", jobs);
     if (has_suspended)
-        std::fputs("peerd: secrets and shares may have changed since the backup, and are suspended; see `peerd confirm`\n", stderr);
+        std::fputs("peerd: secrets, shares and retentions may have changed since the backup, and are suspended; see `peerd confirm`\n",
+                   stderr);
     warn_of_restored("these have access again even if they were removed since the backup; repeat `peerd remove` for any that were",
                      names_with_access(records), SIZE_MAX);
     const char* const others = invites_everybody

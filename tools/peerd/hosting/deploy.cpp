@@ -89,7 +89,7 @@ covey::task<void> take_program(covey::context& ctx, std::string hash, std::uint6
     co_await keep_pieces(arriving, pieces);
 }
 
-bool takes_jobs(covey::context& ctx) { return !host_for_submitter(ctx).is_closing() && !is_drain_requested(); }
+bool takes_jobs(covey::context& ctx) { return !host_for_submitter(ctx).is_closing() && !is_drain_requested() && !is_drain_intended(); }
 
 covey::stream<happening> run_peers(covey::context& ctx, job_order order) {
     job_host& here = host_for(ctx);

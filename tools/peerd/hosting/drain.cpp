@@ -24,6 +24,7 @@ struct drain_state {
     std::atomic<bool> has_begun{false};
     std::atomic<bool> is_by_command{false};
     std::atomic<std::size_t> killed{0};
+    std::atomic<std::chrono::steady_clock::time_point> intended_until{};
     covey::event ended;
 
     std::mutex mutex;  // guards the rest
@@ -62,6 +63,13 @@ public:
 };
 
 }  // namespace
+
+void intend_drain(covey::context& ctx, bool intends) {
+    require_deploy_role(ctx);
+    drain_here().intended_until = std::chrono::steady_clock::now() + std::chrono::seconds(intends ? 30 : 0);
+}
+
+bool is_drain_intended() { return std::chrono::steady_clock::now() < drain_here().intended_until.load(); }
 
 covey::stream<std::uint64_t> drain_daemon(covey::context& ctx, std::uint32_t timeout_s) {
     require_deploy_role(ctx);
@@ -121,3 +129,4 @@ void set_drain_timeout(unsigned seconds) { drain_here().timeout_s = seconds; }
 }  // namespace peerd
 
 template struct covey::expose<peerd::drain_daemon>;
+template struct covey::expose<peerd::intend_drain>;

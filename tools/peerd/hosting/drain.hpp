@@ -25,12 +25,17 @@ std::chrono::milliseconds worker_grace(std::chrono::milliseconds usual);
 /// signal alone, which announces a preemption.
 bool may_finish_jobs();
 bool is_drain_requested();
+/// Returns true for some seconds after `intend_drain`.
+bool is_drain_intended();
 /// Returns the time limit that workers are told for a drain, which leaves them time to exit.
 std::chrono::milliseconds worker_drain_limit();
 /// These processes are killed because their time is up.
 void count_killed(std::size_t processes);
 
-/// A remote function that needs the deploy role. `timeout_s`: 0 to wait for the jobs. Yields how many processes had to be killed, and
+/// A remote function that needs the deploy role. A command calls it before it counts the daemons that stay, so that of two at once, at
+/// least one sees the other.
+void intend_drain(covey::context& ctx, bool intends);
+/// The same kind of function. `timeout_s`: 0 to wait for the jobs. Yields how many processes had to be killed, and
 /// keeps the daemon in the mesh until the caller has read that.
 covey::stream<std::uint64_t> drain_daemon(covey::context& ctx, std::uint32_t timeout_s);
 

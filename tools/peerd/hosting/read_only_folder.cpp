@@ -1,6 +1,7 @@
 #include <peerd/hosting/read_only_folder.hpp>
 
 #include <algorithm>
+#include <array>
 
 #include <sys/stat.h>
 
@@ -38,10 +39,17 @@ void make_folder_read_only(program& what, const workspace& folder, const std::ve
         if (!each.starts_with('/')) made.kept_writable.push_back((shown + "/work/").append(each));
     }
     const bool can_mount = what.within != nullptr || launching::is_full_root();
-    for (const std::string each : {"/work", "/bin", "/lib", "/named"}) {
+    const std::array<std::string, 4> sent{"/work", "/bin", "/lib", "/named"};
+    for (const std::string& each : sent) {
         if (covey::detail::images::type_of(folder.path() + each) != S_IFDIR) continue;
         made.read_only.push_back((each == "/work" ? shown : folder.path()) + each);
         if (!can_mount) remove_write_modes(made.read_only.back(), made.kept_writable);
+    }
+    if (!can_mount || folder.has_fixed_path()) return;
+    made.read_only.push_back(shown);  // for paths such as ../uploads
+    for (const std::string& name : covey::detail::images::names_in(folder.path())) {
+        const bool is_folder = covey::detail::images::type_of(folder.path() + "/" + name) == S_IFDIR;
+        if (is_folder && std::ranges::count(sent, "/" + name) == 0) made.kept_writable.push_back((shown + "/").append(name));
     }
 }
 

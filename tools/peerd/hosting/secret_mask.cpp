@@ -1,12 +1,23 @@
 #include <peerd/hosting/secret_mask.hpp>
 
 #include <algorithm>
+#include <sstream>
 #include <string_view>
 #include <utility>
 
 namespace peerd {
 
 secret_mask::secret_mask(std::vector<std::string> secrets) : m_secrets(std::move(secrets)) {
+    // A program may print the lines of a key apart, and a shell's trace quotes.
+    for (const std::string& whole : std::vector(m_secrets)) {
+        std::istringstream lines(whole);
+        for (std::string line; std::getline(lines, line);) {
+            std::string quoted;
+            for (const char each : line) quoted += each == '\'' ? R"('\'')" : std::string(1, each);
+            if (line != whole) m_secrets.push_back(line);
+            if (quoted != line) m_secrets.push_back(quoted);
+        }
+    }
     for (std::string& each : m_secrets) each.erase(each.find_last_not_of("\r\n") + 1);
     std::erase_if(m_secrets, [](const std::string& each) { return each.size() < min_bytes; });
     std::ranges::sort(m_secrets, std::greater(), &std::string::size);

@@ -149,7 +149,9 @@ covey::task<void> job_files::fetch(std::vector<std::string> hashes) {
             is_here = co_await copy_job_file(m_store, sources[i].id(), hash);
             if (is_here) std::swap(sources[0], sources[i]);
         }
-        if (!is_here) throw covey::error(covey::errc::unreachable, "no daemon in reach has the job's file " + hash);
+        if (!is_here)
+            throw covey::error(covey::errc::unreachable,
+                               "no daemon in reach has the job's file " + hash + "; `peerd submit --resume` sends it again");
     }
 }
 

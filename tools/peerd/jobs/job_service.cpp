@@ -9,6 +9,7 @@
 #include <peerd/jobs/job_scheduler.hpp>
 #include <peerd/jobs/shares.hpp>
 #include <peerd/jobs/user_jobs.hpp>
+#include <peerd/jobs/volume_mounts.hpp>
 #include <peerd/launch/job_report.hpp>
 #include <peerd/launch/output.hpp>
 #include <peerd/records/record_changes.hpp>
@@ -34,6 +35,13 @@ void inherit_job_history(job_record& job, const job_record& ended) {
     job.token = ended.token;
     job.shares = ended.shares;
     job.spec.settings.history = ended.spec.settings.history;
+}
+
+/// Those that the commands make up.
+bool is_random_job_id(std::string_view id) {
+    constexpr std::size_t prefix_bytes = 4, digits = 10;
+    return (id.starts_with("job-") || id.starts_with("run-")) && id.size() == prefix_bytes + digits &&
+           id.find_first_not_of("0123456789abcdef", prefix_bytes) == id.npos;
 }
 
 /// A job's record under either prefix.
@@ -228,6 +236,30 @@ covey::task<std::optional<job_record>> job_service::stop(std::string id, std::st
     throw_failure(failure_code::conflict, "job " + id + " keeps changing", "try again");
 }
 
+covey::task<void> job_service::check_result_volumes(const job_spec& spec) {
+    std::vector<std::string> names(1, output_volume_of(spec.id));
+    if (is_array(spec) && !spec.settings.outputs.empty()) names.push_back(task_volume_of(spec.id));
+    for (const auto& [path, name] : spec.settings.volumes) {
+        if (std::ranges::count(names, name) != 0 && !spec.settings.read_only_volumes.contains(path))
+            throw_failure(failure_code::conflict, "the job's results would replace what it writes to the volume " + without_owner(name),
+                          "give the volume or the job another name");
+    }
+    if (is_random_job_id(without_owner(spec.id))) co_return;
+    const std::optional<job_record> earlier = co_await find(spec.id);
+    for (std::size_t i = 0; i < names.size() && !earlier; ++i) {
+        bool exists = false;
+        try {
+            exists = co_await m_may_have_volume(names[i]);
+        } catch (const std::exception&) {
+            // A job that writes nothing needs no storage.
+        }
+        if (exists)
+            throw_failure(failure_code::conflict,
+                          "the volume " + without_owner(names[i]) + " exists, and this job's results would go there",
+                          "use another --id, or delete it with `peerd volume remove " + without_owner(names[i]) + "`");
+    }
+}
+
 covey::task<void> check_submission(covey::context& ctx, job_spec spec) {
     spec = adopt_spec(require_submitter(ctx), std::move(spec));
     check_job_spec(spec);
@@ -237,6 +269,7 @@ covey::task<void> check_submission(covey::context& ctx, job_spec spec) {
 covey::task<submission> submit_job(covey::context& ctx, job_spec spec, bool resume) {
     const caller who = require_submitter(ctx);
     spec = adopt_spec(who, std::move(spec));
+    co_await state_service<job_service>().check_result_volumes(spec);
     submission made = co_await state_service<job_service>().submit(std::move(spec), resume);
     if (made.is_new) audit(who, resume ? "job resume" : "job submit", made.job.spec.id, made.job.spec.argv.at(0));
     made.job = show_job(who, std::move(made.job));

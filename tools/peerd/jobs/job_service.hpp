@@ -24,9 +24,12 @@ struct submission {
 /// Thread-safe. The operations work on any daemon, and throw as record_store::execute does.
 class job_service {
 public:
+    /// Returns false if that volume does not exist.
+    using volume_finder = covey::task<bool> (*)(std::string name);
+
     /// `on_change` is called after a job's record was written.
-    job_service(state_options options, job_files& files, std::function<void()> on_change)
-        : m_options(std::move(options)), m_files(files), m_on_change(std::move(on_change)) {}
+    job_service(state_options options, job_files& files, volume_finder may_have_volume, std::function<void()> on_change)
+        : m_options(std::move(options)), m_files(files), m_may_have_volume(may_have_volume), m_on_change(std::move(on_change)) {}
 
     record_store& records() const noexcept { return m_files.records(); }
     job_files& files() const noexcept { return m_files; }
@@ -42,10 +45,13 @@ public:
     covey::task<std::optional<job_record>> stop(std::string id, std::string by);
     /// Throws if the queue would not take the job.
     covey::task<void> check_admission(const job_spec& spec);
+    /// Throws if a new job's results would replace the files of a volume that is not its own, or be mixed with them.
+    covey::task<void> check_result_volumes(const job_spec& spec);
 
 private:
     const state_options m_options;
     job_files& m_files;
+    const volume_finder m_may_have_volume;
     const std::function<void()> m_on_change;
 };
 

@@ -77,6 +77,7 @@ void for_each_setting(Settings& all, const Visitor& visit) {
     visit("app/waits_for_loading", all.replica.waits_for_loading);
     visit("app/disposable-files", all.replica.has_disposable_files);
     visit("app/excluded/", all.replica.excluded);
+    visit("app/file-variables", all.replica.file_variables);
     visit("app/migrated", all.replica.is_migrated);
     visit("app/read-only", all.replica.is_read_only);
     visit("app/hides-token", all.replica.hides_token);

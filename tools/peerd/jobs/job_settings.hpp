@@ -64,6 +64,7 @@ struct replica_settings {
 
     bool has_disposable_files = false;              ///< the option of that name
     std::map<std::uint64_t, std::string> excluded;  ///< its app's --exclude patterns, by their position
+    std::vector<std::string> file_variables;        ///< the names of its app's variables that --env-file has set
     bool is_migrated = false;                       ///< of a build that an earlier format has stored, whose bundle has those patterns
     bool is_read_only = false;                      ///< its folder
     bool hides_token = false;                       ///< its app has a token, and it gets no variable with that

@@ -3,6 +3,7 @@
 #include <peerd/common/audit_log.hpp>
 #include <peerd/jobs/job_service.hpp>
 #include <peerd/jobs/shares.hpp>
+#include <peerd/jobs/volume_mounts.hpp>
 #include <peerd/records/record_changes.hpp>
 
 #include <covey/call/expose.hpp>
@@ -25,7 +26,8 @@ covey::task<std::vector<std::string>> confirm_restored(covey::context& ctx, std:
     for (const auto& each : all) {
         const std::string key = each.first.substr(prefix.size()), name = key.substr(key.rfind('/') + 1);
         if (!who.owns(name) || (!names.empty() && std::ranges::count(names, name) == 0)) continue;
-        std::string line = (key == share_key(shared_kind::volume, name) ? "volume " : "secret ") + who.shown(name);
+        const char* const kind = key == share_key(shared_kind::volume, name) ? "volume " : "secret ";
+        std::string line = (key.starts_with(retention_records) ? "the retention of volume " : kind) + who.shown(name);
         const char* separator = " is shared with ";
         for (const auto& [user, access] : decode_share(key.starts_with(shares_prefix) ? each.second.value : ""))
             line.append(std::exchange(separator, ", ")).append(user).append(access == share_access::write ? " for writing" : "");

@@ -178,9 +178,7 @@ std::chrono::milliseconds task_batch::last_end() const {
     return m_last_end;
 }
 
-std::vector<std::uint32_t> task_batch::ended_tasks() const {
-    return {m_tasks.begin(), m_tasks.begin() + std::ssize(outcome().exit_codes)};
-}
+std::vector<std::uint32_t> task_batch::ended_tasks() const { return {m_tasks.begin(), m_tasks.begin() + std::ssize(outcome().exit_codes)}; }
 
 std::vector<std::uint32_t> task_batch::succeeded_tasks() const {
     const std::lock_guard lock(m_mutex);

@@ -6,6 +6,8 @@
 
 namespace peerd {
 
+inline constexpr std::string_view retention_records = "volume-retention/";
+
 /// Returns the volume that gets the files of --output.
 inline std::string output_volume_of(const std::string& job) {
     return with_owner(owner_in(job), "output-" + without_owner(array_of_batch(job)));

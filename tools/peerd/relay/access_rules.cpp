@@ -181,7 +181,8 @@ const std::string* find_token(std::string_view head, std::span<const std::string
     }
     std::string_view query = target_of(head);
     take_until(query, '?');
-    const std::string decoded = covey::util::percent_decoded(query).value_or("");
+    std::string decoded;
+    for (std::string_view rest = query; !rest.empty();) decoded += covey::util::percent_decoded(take_until(rest, '&')).value_or("") + "&";
     for (const std::string& each : tokens) {
         if (each.size() >= min_safe_token_bytes ? position_of_token(decoded, each) != decoded.npos : has_credential(query, '&', each))
             return &each;

@@ -2,6 +2,8 @@
 
 #include <peerd/relay/http_head.hpp>
 
+#include <algorithm>
+#include <array>
 #include <charconv>
 #include <optional>
 #include <stdexcept>
@@ -73,8 +75,10 @@ forwarding forwarding_of(std::string_view field_name) noexcept {
     const auto is = [&](std::string_view name) { return std::ranges::equal(field_name, name, is_same); };
     if (is("x-forwarded-for") || is("x-real-ip") || is("forwarded")) return forwarding::client;
     constexpr std::string_view family = "x-forwarded";
-    const bool is_other = std::ranges::equal(field_name.substr(0, family.size()), family, is_same) || is("x-client-ip") ||
-                          is("true-client-ip") || is("cf-connecting-ip");
+    // Servers such as gunicorn let a proxy on their host change a request's path or scheme, after the gateway has checked those.
+    constexpr std::array others{"x-client-ip",   "true-client-ip", "cf-connecting-ip", "script-name",  "path-info",
+                                "x-script-name", "x-scheme",       "x-original-url",   "x-rewrite-url"};
+    const bool is_other = std::ranges::equal(field_name.substr(0, family.size()), family, is_same) || std::ranges::any_of(others, is);
     return is_other ? forwarding::other : forwarding::none;
 }
 

@@ -267,7 +267,7 @@ covey::task<std::string> job_volumes::outputs::check_other_daemons() {
     }
     output_volume own;
     co_await open(&own, output_volume_of(m_spec.id));
-    const auto is_there = [&own](const auto& each) { return each.first == "." || own.store.value().files().contains(each.first); };
+    const auto is_there = [&own](const auto& each) { return has_output(own.store.value().files(), each.first); };
     co_return std::ranges::all_of(m_spec.settings.outputs, is_there) ? std::string() : gap;
 }
 

@@ -239,9 +239,9 @@ covey::task<bool> may_have_volume(std::string name) {
 covey::task<void> erase_volume_records(std::string name, bool with_home) {
     record_changes changes;
     if (with_home) changes[std::string(volume_records) + name] = std::nullopt;
-    const std::string share = share_key(shared_kind::volume, name);
+    const std::string share = share_key(shared_kind::volume, name), retention = std::string(retention_records) + name;
     for (const std::string& key :
-         {share, suspended_prefix + share, std::string(retention_records) + name, expiry_records + name, lost_writers_prefix + name})
+         {share, suspended_prefix + share, retention, suspended_prefix + retention, expiry_records + name, lost_writers_prefix + name})
         changes[key] = std::nullopt;
     co_await overwrite_records(state_service<record_store>(), changes);
 }

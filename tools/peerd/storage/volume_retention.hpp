@@ -1,6 +1,8 @@
 // How much of a volume's history the daemons keep.
 #pragma once
 
+#include <peerd/jobs/volume_mounts.hpp>
+
 #include <covey/call/context.hpp>
 #include <covey/task/task.hpp>
 
@@ -10,7 +12,6 @@
 
 namespace peerd {
 
-inline constexpr std::string_view retention_records = "volume-retention/";
 inline constexpr const char* expiry_records = "volume-expiry/";
 
 /// A version stays if either field asks for it. Sent in calls.

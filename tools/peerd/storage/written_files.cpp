@@ -21,7 +21,7 @@ volumes::local_changes written_files::list(const std::string& folder, const std:
     for (const auto& [path, why] : listed.left_out) {
         if (!why.ends_with("device")) throw std::runtime_error(("cannot keep " + path + ": ").append(why));
     }
-    if (folder == "work" && m_settings.outputs.empty())
+    if (folder == "work" && !m_settings.outputs.contains("."))
         std::erase_if(listed.files, [this](const auto& each) { return m_folder.is_as_sent(each.first); });
     return volumes::find_changes(listed, {}, volumes::path_of_descriptor(root));
 }
@@ -38,7 +38,9 @@ void written_files::add_moved_outputs() {
         char* rest = nullptr;
         const auto task = static_cast<std::uint32_t>(std::strtoul(path.c_str(), &rest, 10));
         const std::vector<std::string> outputs = outputs_of_task(m_settings, task);
-        add(task, outputs.at(*rest == '.' ? std::strtoul(rest + 1, nullptr, 10) : outputs.size()) + path.substr(slash), std::move(change));
+        const std::string name = outputs.at(*rest == '.' ? std::strtoul(rest + 1, nullptr, 10) : outputs.size()) + path.substr(slash);
+        if (!m_folder.is_as_sent(name, (m_folder.path() + "/" + moved_outputs_folder + "/").append(path)))
+            add(task, name, std::move(change));
     }
 }
 
@@ -83,8 +85,8 @@ void written_files::check(std::uint32_t task) {
     };
     for (const std::string& each : outputs_of_task(m_settings, task)) {
         kept.push_back((each == "." ? work : work / each).string());
-        if (own.gap.empty() && each != "." && !own.files.contains(each))
-            own.gap = "--output " + each + " is not in the working directory, outside its volumes";
+        if (own.gap.empty() && !has_output(own.files, each))
+            own.gap = "--output " + each + " is not in the working directory, outside its volumes, or is as it was sent";
     }
     for (const auto& [path, change] : own.files) {
         const volumes::file_entry& entry = change.entry.value();

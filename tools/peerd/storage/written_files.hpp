@@ -17,6 +17,13 @@ struct task_results {
     std::string gap;               ///< not empty: why they are not all that --output has asked for
 };
 
+/// `files`: by their paths. A folder that was sent is not among them, although its files may be.
+template <class Entry, class Order>
+bool has_output(const std::map<std::string, Entry, Order>& files, const std::string& path) {
+    const auto next = files.lower_bound(path + "/");
+    return path == "." || files.contains(path) || (next != files.end() && next->first.starts_with(path + "/"));
+}
+
 /// Its functions block, and throw std::runtime_error.
 class written_files {
 public:

@@ -316,7 +316,7 @@ struct pool::state {
     std::atomic<bool> baton{false};    // held by the worker that watches the reactor
     std::atomic<bool> waiting{false};  // it is asleep there
     std::atomic<bool> napping{false};  // one of those asleep wakes up by itself and looks around
-    time_point last_nap_end{};  // of the worker that has set `napping`
+    time_point last_nap_end{};         // of the worker that has set `napping`
     /// After so long without work, a wake-up is probably for one timer, so the threads that stand by sleep again soon.
     static constexpr duration long_idle_time = std::chrono::milliseconds(50);
     std::atomic<std::uint64_t> events{0};
