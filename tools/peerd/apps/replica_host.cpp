@@ -408,7 +408,9 @@ void replica_host::follow(const std::shared_ptr<replica>& followed, const replic
     if (!each.retired_at && (attempt.stopped_by == stopped_for_volume || (!each.may_linger && attempt.stopped_by != stopped_by_scaling)))
         each.retired_at = now;
     const bool is_surplus = attempt.stopped_by == stopped_by_scaling;
-    if (is_surplus && !each.has_calls && each.health.facts().protocol != program_protocol::tcp) {
+    const bool is_function = !find_token_secret(attempt.assignment->spec.settings.secrets, functions_key_secret).empty();
+    const bool finishes_calls = is_surplus || (is_function && has_app && !is_leaving);
+    if (finishes_calls && !each.has_calls && each.health.facts().protocol != program_protocol::tcp) {
         each.has_calls = true;
         const health_check& usual = each.health.check();
         m_tasks.spawn(wait_for_calls(followed, {usual.port, "/covey/" + without_owner(app_of_replica(report.id)) + "/drain", usual.token}));
@@ -423,7 +425,7 @@ void replica_host::follow(const std::shared_ptr<replica>& followed, const replic
     if (has_only_streams && cause.empty())
         cause = "this replica was stopped with streams open, because the next one needs its volumes; see peerd deploy --drain-timeout";
     if (serves_sessions(each, is_running && !has_only_streams ? limit : 0ms, has_app && !is_leaving && (is_surplus || is_replaced))) return;
-    if (cause.empty() && (m_relay.users(report.address()) != 0 || (is_surplus && each.has_calls.value_or(false)))) {
+    if (cause.empty() && (m_relay.users(report.address()) != 0 || (finishes_calls && each.has_calls.value_or(false)))) {
         if (now - each.deadline < limit || is_leaving) return;
         cause = "this replica was stopped with requests in progress; see peerd deploy --drain-timeout";
     }
