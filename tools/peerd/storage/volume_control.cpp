@@ -48,6 +48,11 @@ void job_volumes::share::retire() {
 }
 
 covey::task<std::string> job_volumes::share::reload_in_place(volume_answer* answer) {
+    try {
+        co_await catch_up_with_apps();
+    } catch (const std::exception& e) {
+        co_return std::string("cannot reload the volumes: ") + e.what();
+    }
     const auto alone = co_await m_round.lock();
     std::vector<mounted_volume*> others;
     for (std::optional<mounted_volume>& each : m_read_only) others.push_back(&each.value());
