@@ -1,6 +1,7 @@
 #include <peerd/jobs/job_placement.hpp>
 
 #include <peerd/hosting/rank_spread.hpp>
+#include <peerd/jobs/host_size.hpp>
 #include <peerd/jobs/job_growth.hpp>
 #include <peerd/jobs/job_ranks.hpp>
 #include <peerd/jobs/volume_mounts.hpp>
@@ -97,10 +98,20 @@ bool compete_for_resources(const job_resources& a, const job_resources& b) {
            std::any_of(a.custom.begin(), a.custom.end(), [&](const auto& need) { return b.custom.contains(need.first); });
 }
 
+bool has_size(const host_report& host, const job_resources& size) {
+    const auto has_resource = [&host](const auto& need) {
+        const auto found = host.capacity.custom.find(need.first);
+        return need.second <= (found == host.capacity.custom.end() ? 0 : found->second);
+    };
+    return size.cpus <= host.capacity.cpus && size.memory_mib <= host.capacity.memory_mib && size.gpus <= host.gpus.size() &&
+           std::ranges::all_of(size.custom, has_resource);
+}
+
 }  // namespace
 
 bool host_capacity::fits(const job_spec& spec) const {
     const auto has_label = [this](const auto& label) {
+        if (const std::optional<job_resources> size = size_asked_by(label.first, label.second)) return has_size(*host, *size);
         const auto found = host->labels.find(label.first);
         return found != host->labels.end() && found->second == label.second;
     };

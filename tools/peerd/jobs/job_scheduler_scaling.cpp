@@ -2,6 +2,7 @@
 #include <peerd/jobs/job_scheduler.hpp>
 
 #include <peerd/jobs/cost.hpp>
+#include <peerd/jobs/host_size.hpp>
 #include <peerd/jobs/job_arrays.hpp>
 #include <peerd/jobs/job_growth.hpp>
 #include <peerd/jobs/job_ranks.hpp>
@@ -36,6 +37,15 @@ request_shape shape_of_job(const job_spec& spec) {
     const unsigned per_host = ranks_per_host_of(spec);
     request_shape shape{amounts_of_needs(spec.needs), spec.where, {}, per_host != 0};
     if (per_host != 0) multiply_needs(shape.needs, per_host);
+    for (const auto& [name, value] : spec.where) {
+        const std::optional<job_resources> size = size_asked_by(name, value);
+        if (!size) continue;
+        shape.labels.erase(name);
+        shape.needs.cpus = std::max<double>(shape.needs.cpus, size->cpus);
+        shape.needs.gpus = std::max<double>(shape.needs.gpus, size->gpus);
+        shape.needs.memory_mib = std::max(shape.needs.memory_mib, static_cast<double>(size->memory_mib));
+        for (const auto& [resource, count] : size->custom) shape.needs.custom[resource] = std::max(shape.needs.custom[resource], count);
+    }
     return shape;
 }
 std::uint32_t shapes_in_job(const job_spec& spec) { return spec.peers / std::max(ranks_per_host_of(spec), 1U); }
