@@ -3,6 +3,7 @@
 #include <peerd/cli/gateway_options.hpp>
 #include <peerd/cli/json_results.hpp>
 #include <peerd/cli/submit.hpp>
+#include <peerd/client/schedules.hpp>
 #include <peerd/client/volume_client.hpp>
 #include <peerd/common/text.hpp>
 #include <peerd/records/record_changes.hpp>
@@ -93,9 +94,24 @@ int run_app_scale(const app_options& options, const CLI::App& command) {
     return worked;
 }
 
+/// A Python function's schedule goes with it, and the name of a `covey.App` stands for all its functions.
 int run_app_remove(const app_options& options) {
     observer looking(options.job.mesh, "peerd-app");
-    print_losses("app " + options.name, client::delete_app(looking, options.name));
+    const app_directory mesh(looking);
+    const bool is_one = mesh.apps.contains(options.name);
+    const auto is_meant = [&](const std::string& name, const std::vector<std::string>& secrets) {
+        const bool is_named = name == options.name || (!is_one && name.starts_with(options.name + "."));
+        return is_named && !find_token_secret(secrets, functions_key_secret).empty();
+    };
+    std::vector<std::string> names;
+    for (const auto& [name, app] : mesh.apps) {
+        if (is_meant(name, app.versions.at(0).build.secrets)) names.push_back(name);
+    }
+    for (const schedule_summary& each : names.empty() ? std::vector<schedule_summary>() : client::all_schedules(looking)) {
+        if (is_meant(each.name, each.job.settings.secrets)) client::delete_schedule(looking, each.name);
+    }
+    if (names.empty()) names.push_back(options.name);
+    for (const std::string& each : names) print_losses("app " + each, client::delete_app(looking, each));
     return worked;
 }
 
@@ -281,7 +297,7 @@ void add_apps(command_line& line) {
     add_scale_command(line, group);
     add_rollback_command(line, group);
     for (const auto& [command, options] : {line.add<app_options>(group, "logs", "Print an app's latest output", run_app_logs),
-                                           line.add<app_options>(group, "remove", "Stop an app and free its port", run_app_remove)}) {
+                                           line.add<app_options>(group, "remove", "Stop an app, or all functions of a covey.App, and free its port", run_app_remove)}) {
         command.add_option("name", options.name, "Name of the app")->required()->check(check_by(check_record_name));
         add_mesh_options(command, options.job.mesh);
     }
