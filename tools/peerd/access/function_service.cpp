@@ -105,6 +105,10 @@ covey::task<nlohmann::json> function_service::read_and_run(int client) {
         const std::string obstacle = co_await m_calls.find_unshared_storage();
         co_return nlohmann::json(obstacle);
     }
+    if (verb == "value") {
+        const std::string_view app = app_of_replica(replica);
+        co_return m_values.find(std::string(app.substr(0, app.rfind('.'))), request["key"]);
+    }
     if (verb == "note") {
         add_note(std::string(app_of_replica(replica)),
                  {{"is_failure", request["kind"] == "failure"}, {"text", request["text"].substr(0, 4000)}});
@@ -140,6 +144,11 @@ void function_service::add_note(std::string app, nlohmann::json note) {
     m_notes.emplace_back(std::move(app), std::move(note));
 }
 
+std::string function_service::identity() {
+    const std::lock_guard lock(m_mutex);
+    return m_socket_name;
+}
+
 nlohmann::json function_service::take_notes(const std::string& prefix) {
     nlohmann::json taken = nlohmann::json::array();
     const std::lock_guard lock(m_mutex);
@@ -158,6 +167,10 @@ covey::task<std::string> ask_about_function(covey::context& ctx, std::string app
     nlohmann::json answer;
     if (asked["verb"] == "notes") {
         answer = service.take_notes(app);
+    } else if (asked["verb"] == "keep" || asked["verb"] == "retain") {
+        answer = service.values().change(app, asked);
+    } else if (asked["verb"] == "identity") {
+        answer = service.identity();
     } else {
         answer = co_await service.calls().use(app, &asked);
     }

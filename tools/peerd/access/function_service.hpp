@@ -1,6 +1,7 @@
 // What a daemon does for Python's functions, whose replicas have no login. tools/python/README.md lists the requests.
 #pragma once
 
+#include <peerd/access/run_values.hpp>
 #include <peerd/access/stored_calls.hpp>
 #include <peerd/storage/job_volumes.hpp>
 
@@ -18,7 +19,10 @@ public:
     void add_to_replica(const job_spec& spec, launch_options& launch);
     /// Returns and forgets what replicas here have left for the script. `prefix`: what their apps' names have before the dot.
     nlohmann::json take_notes(const std::string& prefix);
+    /// Returns the name of its socket, which no other start of a daemon has.
+    std::string identity();
     stored_calls& calls() noexcept { return m_calls; }
+    run_values& values() noexcept { return m_values; }
 
 private:
     covey::task<void> serve();
@@ -30,6 +34,7 @@ private:
 
     job_volumes& m_volumes;
     stored_calls m_calls;
+    run_values m_values;
     covey::scope& m_tasks;
     std::mutex m_mutex;  // guards the rest
     descriptor m_listener;

@@ -85,6 +85,11 @@ covey::task<nlohmann::json> stored_calls::use(std::string app, const function_re
         const std::string handle = request->at("handle");
         co_return co_await use_handle(blobs, verb, handle);
     }
+    if (verb == "pending") {
+        spawned::call_store calls(blobs);
+        const std::vector<std::string> keys = co_await calls.pending_keys();
+        co_return nlohmann::json(keys.size());
+    }
     if (verb == "end_run") {
         const covey::storage::store state = own.sub("run");
         const std::vector<std::string> keys = co_await state.list();

@@ -103,7 +103,12 @@ covey::peer_config private_config() {
     python_link& python = python_link::get();
     python.open(socket);
     operation next;
-    if (!python.receive(next)) std::_Exit(0);
+    for (;;) {  // the secrets of a run come first, before there is a second thread
+        if (!python.receive(next)) std::_Exit(0);
+        if (next.verb != "setenv") break;
+        setenv(next.arguments.at(0).c_str(), next.arguments.at(1).c_str(), 1);
+        next = {};
+    }
     covey::peer self(private_config());
     covey::scope running(self.root_context());
     do {
