@@ -12,9 +12,9 @@ from collections.abc import Iterator
 from typing import Any, NamedTuple
 
 from . import _channel, _classes, _kept, _module_variables, _parts
+from ._changes import attributes_of
 from ._contents import can_change
 from ._kept import Key
-from ._merging import attributes_of
 from ._module_baselines import Variable
 
 VALUE: Key = "", ""  # stands for what is being pickled

@@ -15,11 +15,11 @@ from typing import Any
 
 from . import _channel
 from ._exceptions import Error, Reduced
+from ._generators import is_generator, reseed, reseed_libraries, seeded_libraries
 from ._pickling import PROTOCOL, Pickler, is_hidden_generator
 from ._protocol import CREATE, DRAWN
 
 _MAX_TOKENS = 1024
-_GENERATORS = {"random": ("Random",), "numpy.random": ("RandomState", "Generator"), "torch": ("Generator",)}
 REPEATED = (
     "several calls have got copies of one random generator with their function, arguments or objects, and have drawn the same numbers; "
     "pass each call a seed or a generator of its own, such as those of rng.spawn(n)"
@@ -33,27 +33,7 @@ unraised: set[bytes] = set()  # the repeated tokens for which no result has rais
 
 def is_random_generator(value: Any) -> bool:
     """Leaves out those behind the functions of `random` and `numpy.random`."""
-    module = type(value).__module__
-    if not isinstance(module, str) or not module.startswith(("random", "numpy.random", "torch")):
-        return False
-    kinds = tuple(getattr(sys.modules.get(module), name, ()) for module, names in _GENERATORS.items() for name in names)
-    return isinstance(value, kinds) and type(value).__name__ != "SystemRandom" and not is_hidden_generator(value)
-
-
-def reseed(generator: Any) -> None:
-    """Gives it a stream of its own."""
-    if hasattr(generator, "bit_generator"):
-        generator.bit_generator.__init__()  # which also renews the seeds that `spawn` hands out
-    elif hasattr(generator, "_bit_generator"):
-        generator._bit_generator.__init__()
-        generator.set_state({**generator.get_state(legacy=False), "has_gauss": 0})
-    else:
-        generator.seed()
-
-
-def _libraries() -> dict[str, Any]:
-    found = {name: sys.modules.get(name) for name in _GENERATORS}
-    return {name: each for name, each in found.items() if hasattr(each, "seed")}
+    return is_generator(value) and not is_hidden_generator(value)
 
 
 def is_in_task() -> bool:
@@ -61,15 +41,10 @@ def is_in_task() -> bool:
     return job is not None and job.actor is None
 
 
-def reseed_libraries() -> None:
-    for name, library in _libraries().items():
-        library.manual_seed(int.from_bytes(os.urandom(7), "little")) if name == "torch" else library.seed()
-
-
 @contextlib.contextmanager
 def keeping_streams() -> Iterator[None]:
     """Afterwards, the libraries' own generators go on as before. Those of libraries that were loaded meanwhile get new streams."""
-    before = _libraries()
+    before = seeded_libraries()
     steps: list[tuple[Any, Any]] = []
     if library := before.get("random"):
         steps.append((library.setstate, library.getstate()))

@@ -63,7 +63,8 @@ def _since_start() -> dict[str, str | None]:
     return {name: now.get(name) for name in names if not _is_managed(name)}
 
 
-def _withheld() -> dict[str, tuple[int, bool]]:
+def describe_own() -> dict[str, tuple[int, bool]]:
+    """Returns what `Variables.withheld` has: all variables that describe no host or process."""
     return {
         name: (_checksum(value), value != (_start if name in _given else _at_exec()).get(name))
         for name, value in dict(os.environ).items()
@@ -74,7 +75,7 @@ def _withheld() -> dict[str, tuple[int, bool]]:
 def refresh() -> None:
     global current, _seen
     if _seen is not None and _seen != (data := os.environ._data):  # type: ignore[attr-defined]
-        _seen, current = data.copy(), Variables(changed=_since_start()) if _is_sent else Variables(withheld=_withheld())
+        _seen, current = data.copy(), Variables(changed=_since_start()) if _is_sent else Variables(withheld=describe_own())
 
 
 def _check_read(name: str, value: str | None, frame: FrameType) -> None:
@@ -82,8 +83,8 @@ def _check_read(name: str, value: str | None, frame: FrameType) -> None:
     checksum, is_set_by_script = current.withheld[name]
     if value != _start.get(name) or (value is not None and not is_set_by_script):  # a task has set it, or it is the host's own
         return
-    while frame.f_back is not None and frame.f_globals.get("__name__") in ("os", "collections.abc"):
-        if frame.f_code.co_name not in ("get", "getenv", "setdefault", "__contains__"):
+    while frame.f_back is not None and frame.f_globals.get("__name__") in ("os", "collections.abc", "posixpath"):
+        if frame.f_code.co_name not in ("get", "getenv", "setdefault", "__contains__", "expandvars", "repl"):
             return
         value = frame.f_locals["value"] if frame.f_code.co_name == "setdefault" and value is None else value
         frame = frame.f_back

@@ -13,7 +13,7 @@ import weakref
 from typing import Any, NoReturn
 
 from . import _channel, _kept, _new_files, _running
-from ._merging import attributes_of
+from ._changes import attributes_of
 
 _actors: "weakref.WeakValueDictionary[int, Any]" = weakref.WeakValueDictionary()  # by id
 

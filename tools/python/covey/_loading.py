@@ -5,7 +5,7 @@ import pickle
 import threading
 from typing import Any, NamedTuple
 
-from . import _bundle, _channel, _classes, _draws, _kept, _libraries, _module_variables, _modules, _parts, _pickling, _proxy, _settings
+from . import _bundle, _channel, _classes, _generators, _kept, _libraries, _module_variables, _modules, _parts, _pickling, _proxy, _settings
 from ._channel import HAS_LINKS, IS_FROM_SCRIPT, Job
 from ._code import REUSABLE, Wrapper
 from ._errors import error
@@ -112,7 +112,7 @@ def check_late_imports(context: Context) -> None:
 def _initialize(key: int, context: Context) -> None:
     function, args, _ = _function(key)
     _settings.apply(context.settings)
-    _draws.reseed_libraries()
+    _generators.reseed_libraries()
     try:
         with _bundle.initializing():
             function(*args)
@@ -172,7 +172,7 @@ def _load(job: Job, context: Context, is_method: bool, takes_settings: bool) -> 
     if takes_settings and (has_imported or is_method or _channel.is_threaded):  # some settings belong to a thread
         _libraries.apply(context.settings.libraries, is_forced=has_imported and _channel.is_in_plain_task())
     if (has_imported or not _kept.has_run_task) and _channel.is_in_plain_task():
-        _draws.reseed_libraries()  # an installed package may have seeded them
+        _generators.reseed_libraries()  # an installed package may have seeded them
     function = function if job.function else target
     return Call(function.__wrapped__ if isinstance(function, Wrapper) else function, args, kwargs, retry_on, context)
 

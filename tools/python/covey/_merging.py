@@ -1,129 +1,23 @@
-"""Carries the value of a module's variable into the worker's own object, which other code there may hold already.
+"""Describes the variables of modules as changes, which include the insides of caches, context variables and dispatchers."""
 
-A *change* is one of the classes here. Where a value cannot be pickled as a whole, its entries are sent one by one.
-"""
-
-import collections
 import contextlib
 import contextvars
 import pickle
-import types
 from collections.abc import Container
-from typing import Any, NamedTuple, NoReturn
+from typing import Any, NamedTuple
 
 from . import _caches, _modules, _pickling, _registries
-from ._exceptions import Error
+from ._changes import DATA_MODULES, Describer, Entries, Unsent, Whole
 from ._protocol import ATOMS
 
-MISSING: Any = NotImplemented  # stands for a name or key that does not exist
-_MAX_DEPTH = 8
-_OPERATORS = "getattr setattr call bool len iter next contains getitem setitem delitem enter exit eq ne lt le gt ge hash str format index"
-_ARITHMETIC = "add sub mul matmul truediv floordiv mod pow and or xor"
-
 _tokens: dict[contextvars.ContextVar[Any], Any] = {}
-
-
-class Unsendable:
-    """Stands for a value that the script has changed, and that cannot be pickled. Any use raises."""
-
-    _text: str
-
-    def __init__(self, text: str) -> None:
-        vars(self)["_text"] = text
-
-    def __repr__(self) -> str:
-        return f"<{self._text}>"
-
-    def __reduce__(self) -> NoReturn:
-        self._raise()
-
-    def _raise(self, *args: Any, **kwargs: Any) -> NoReturn:
-        raise Error(f"{self._text}; create it in the task, an initializer or an actor, or pass it as an argument", "bad_argument")
-
-
-for _name in [*_OPERATORS.split(), "int", "float", "fspath", *(side + each for each in _ARITHMETIC.split() for side in ("", "r"))]:
-    setattr(Unsendable, f"__{_name}__", Unsendable._raise)
-
-
-def attributes_of(value: Any) -> dict[str, Any] | None:
-    """Runs no `__getattr__`."""
-    try:
-        found = object.__getattribute__(value, "__dict__")
-    except Exception:  # noqa: BLE001  # it has none, or is a proxy
-        return None
-    return found if type(found) is dict else None
-
-
-def _has_only_attributes(kind: Any) -> bool:
-    is_plain = kind.__new__ is object.__new__ or kind is types.SimpleNamespace
-    return is_plain and not any(vars(each).get("__slots__") for each in kind.__mro__)
 
 
 def is_foreign(value: Any) -> bool:
     """Returns whether it is an object of a library, whose insides are its own."""
     kind = type(value)
-    is_data = kind in ATOMS or kind.__module__ in ("builtins", "collections", "types", "argparse", "functools", "_contextvars")
+    is_data = kind in ATOMS or kind.__module__ in DATA_MODULES
     return not is_data and not _pickling.is_by_value(str(kind.__module__)) and not _modules.is_users(str(kind.__module__))
-
-
-def entries_of(value: Any) -> Any:
-    """Returns the dictionary or list that has its items or attributes, or None."""
-    kind = type(value)
-    if issubclass(kind, (dict, list)):
-        return value
-    return None if issubclass(kind, (type, types.ModuleType, types.FunctionType)) or _caches.is_cache(value) else attributes_of(value)
-
-
-class Whole(NamedTuple):
-    data: bytes
-    is_in_place: bool  # the script's object is still the one of the import
-
-    def merge(self, own: Any, title: str) -> Any:
-        try:
-            value = pickle.loads(self.data)
-        except Exception as failure:  # noqa: BLE001
-            return Unsent(f"a worker cannot load it: {failure!r}").merge(own, title)
-        if not self.is_in_place or type(own) is not type(value) or own is value or hasattr(type(own), "__del__"):
-            return value
-        if isinstance(own, (dict, set)):
-            own.clear()
-            own.update(value)
-        elif isinstance(own, (list, collections.deque, bytearray)):
-            own.clear()
-            own.extend(value)
-        elif not _has_only_attributes(type(own)):
-            return value
-        if (attributes := attributes_of(own)) is not None:
-            attributes.clear()
-            attributes.update(vars(value))
-        return own
-
-
-class Unsent(NamedTuple):
-    cause: str
-
-    def merge(self, own: Any, title: str) -> Any:
-        return None if own is None else Unsendable(f"the script has changed {title}, and covey cannot send it: {self.cause}")
-
-
-class Entries(NamedTuple):
-    """Of an object of the import. None stands for an entry that stays the worker's own."""
-
-    changes: dict[Any, "Change | None"]
-    is_complete: bool
-
-    def merge(self, own: Any, title: str) -> Any:
-        if (entries := entries_of(own)) is None:
-            return Unsent("it holds something that cannot be pickled").merge(own, title) if self.changes else own
-        before = dict(enumerate(entries)) if isinstance(entries, list) else dict(entries)
-        after = {} if self.is_complete else dict(before)
-        for key, change in self.changes.items():
-            place = f"{title}[{key!r}]" if entries is own else f"{title}.{key}"
-            after[key] = before.get(key, MISSING) if change is None else change.merge(before.get(key, MISSING), place)
-        entries.clear()
-        after = {key: each for key, each in after.items() if each is not MISSING}
-        entries.extend(after.values()) if isinstance(entries, list) else entries.update(after)
-        return own
 
 
 class Insides(NamedTuple):
@@ -163,20 +57,11 @@ def _insides_of(value: Any) -> Insides | None:
     return Insides(_dump(_registries.registered_with(value))) if _registries.is_dispatcher(value) else None
 
 
-def describe(value: Any, is_original: bool, originals: Container[int], depth: int = 0) -> Change | None:
+def _whole(value: Any, is_original: bool) -> Change:
+    return (is_original and _insides_of(value)) or Whole(_dump(value), is_original)
+
+
+def describe(value: Any, is_original: bool, originals: Container[int]) -> Change | None:
     """`originals` has the ids of the objects that were in it at the import. Returns None if the worker's own value is to stay."""
-    try:
-        return (is_original and _insides_of(value)) or Whole(_dump(value), is_original)
-    except Exception as failure:  # noqa: BLE001
-        cause = str(failure)
-    if not is_original or depth == _MAX_DEPTH:
-        return Unsent(cause)
-    if (entries := entries_of(value)) is None:
-        return None
-    items = list(enumerate(entries) if isinstance(entries, list) else entries.items())
-    if is_foreign(value):  # such as a client with a connection, of which only the settings can be told from its workings
-        items = [(key, each) for key, each in items if type(each) in ATOMS and not str(key).startswith("_")]
-    if not ATOMS.issuperset(type(key) for key, _ in items):
-        return Unsent(cause)
-    is_own = [id(each) in originals or type(each) in (dict, list, tuple) for _, each in items]
-    return Entries({key: describe(each, own, originals, depth + 1) for (key, each), own in zip(items, is_own)}, not is_foreign(value))
+    change: Change | None = Describer(_whole, lambda each: id(each) in originals, is_foreign).describe(value, is_original)
+    return change

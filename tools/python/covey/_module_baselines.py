@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from typing import Any, NamedTuple
 
 from . import _caches, _contents, _merging, _modules, _pickling
-from ._merging import MISSING
+from ._changes import MISSING, entries_of
 from ._protocol import ATOMS
 
 Variable = tuple[str, str, str]  # a module, the name of its class or "", and a name
@@ -52,7 +52,7 @@ class Known(NamedTuple):
         found, values = list[Any](), [self.value]
         for value in values:
             if len(found) < _MAX_WATCHED_CONTAINERS and not _merging.is_foreign(value) and not _contents.is_wrapper(value):
-                entries = _merging.entries_of(value)
+                entries = entries_of(value)
                 if entries is not None and len(entries) <= _MAX_WATCHED_ITEMS:
                     found.append(entries)
                     values += list(dict.values(entries) if isinstance(entries, dict) else entries)

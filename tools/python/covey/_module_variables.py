@@ -12,9 +12,9 @@ import types
 from collections.abc import Collection, Iterator, Mapping
 from typing import Any, NamedTuple
 
-from . import _caches, _contents, _draws, _merging, _module_baselines, _modules, _names, _native, _pickling, _registries
+from . import _caches, _contents, _draws, _generators, _merging, _module_baselines, _modules, _names, _native, _pickling, _registries
+from ._changes import MISSING, Entries
 from ._kept import Stale
-from ._merging import MISSING
 from ._module_baselines import SMALL_BYTES, UNKNOWN, Known, Namespace, Variable
 from ._protocol import ATOMS
 
@@ -95,7 +95,7 @@ def _describe(namespace: Namespace, name: str, now: Known) -> bytes:
     if now.value is MISSING:
         return pickle.dumps(None)
     originals = {} if imported is None else imported.objects()
-    return pickle.dumps(_merging.describe(now.value, is_original, originals) or _merging.Entries({}, False))
+    return pickle.dumps(_merging.describe(now.value, is_original, originals) or Entries({}, False))
 
 
 def _track_others() -> None:
@@ -215,7 +215,7 @@ def own_object(source: Variable, copy: Any) -> Any:
 
 def _reseed(known: Known) -> None:
     for each in known.contents.generators if known.contents is not None and _draws.is_in_task() else ():
-        _draws.reseed(each)
+        _generators.reseed(each)
 
 
 def _apply(variable: Variable, change: Change) -> None:
