@@ -96,16 +96,23 @@ def apps():
     return {each["name"]: each for each in json.loads(run(PEERD, "app", "list", "--json").stdout)}
 
 
+def bytes_in(path):
+    try:
+        return path.read_bytes() if path.is_file() else b""
+    except FileNotFoundError:  # the daemon is running
+        return b""
+
+
 def deploy(file, code=0):
     return run(PEERD, "deploy", file, code=code)
 
 
-def request(url, body=None, **headers):
+def request(url, body=None, method=None, **headers):
     """Returns the status and the JSON of the answer."""
     parts = urllib.parse.urlsplit(url)
     with contextlib.closing(http.client.HTTPConnection(parts.netloc, timeout=LIMIT_S)) as link:
         data = body if body is None or isinstance(body, bytes) else json.dumps(body)
-        link.request("GET" if body is None else "POST", f"{parts.path or '/'}?{parts.query}", data, headers)
+        link.request(method or ("GET" if body is None else "POST"), f"{parts.path or '/'}?{parts.query}", data, headers)
         response = link.getresponse()
         return response.status, json.loads(response.read())
 

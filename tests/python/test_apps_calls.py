@@ -138,18 +138,21 @@ def test_a_class_has_an_instance_for_each_set_of_parameters():
     script(text)
 
 
-def test_an_item_of_a_failed_batch_runs_again_unchanged():
+def test_a_failed_batch_fails_its_items_and_none_runs_again():
     text = """
         import covey
-        app = covey.App("again")
+        app, runs = covey.App("again"), []
 
         @app.cls()
         class Model:
             @covey.batched(max_size=4, max_wait=60)
             def halve(self, rows):
-                for each in rows:
-                    each[0] /= 2
+                runs.append(len(rows))
                 return [each[0] / each[1] for each in rows]
+
+            @covey.method
+            def history(self):
+                return runs
 
             @covey.batched(max_size=1)
             def columns(self, rows):
@@ -158,8 +161,69 @@ def test_an_item_of_a_failed_batch_runs_again_unchanged():
         if __name__ == "__main__":
             import pytest
             with app.run():
-                *good, bad = Model.halve.map([[8, 1], [8, 2], [8, 4], [8, 0]], return_exceptions=True)
-                assert good == [4, 2, 1] and type(bad) is ZeroDivisionError, (good, bad)
+                results = Model.halve.map([[8, 1], [8, 2], [8, 4], [8, 0]], return_exceptions=True)
+                assert list(map(type, results)) == [ZeroDivisionError] * 4 and Model.history.call() == [4]
                 pytest.raises(TypeError, Model.columns.call, 1).match("not a dict")
+    """
+    script(text)
+
+
+def test_a_retry_waits_for_the_attempt_that_has_timed_out():
+    text = """
+        import time
+        import covey
+        app, events = covey.App("serial"), []
+
+        @app.function(concurrency=2, timeout=0.2, retries=1, retry_on=covey.TimedOutError, retry_delay=0)
+        def work():
+            events.append("start")
+            try:
+                time.sleep(1.5 if len(events) == 1 else 0)
+            finally:
+                events.append("end")
+            return events
+
+        with app.run():
+            print(*work.call())
+    """
+    assert script(text).stdout == "start end start end\n"
+
+
+def test_a_function_that_waits_for_itself_gets_another_replica_or_an_error():
+    text = """
+        import asyncio, os
+        from concurrent.futures import ThreadPoolExecutor
+        import covey
+        app = covey.App("nested")
+
+        @app.function()
+        def alone(how):
+            if how == "thread":
+                return ThreadPoolExecutor().submit(alone.call, "end").result()
+            return {"call": alone.call, "other": other.call, "spawn": lambda _: alone.spawn("end").result()}.get(how, str)("call")
+
+        @app.function()
+        async def other(how):
+            return await alone.call_async(how)
+
+        @app.function(max_replicas=2)
+        def pids(depth):
+            return [os.getpid(), *(pids.call(depth - 1) if depth else [])]
+
+        @app.function(concurrency=3)
+        async def tree(depth):
+            return sum(await asyncio.gather(*(tree.call_async(depth - 1) for _ in range(3)))) if depth else 1
+
+        with app.run():
+            import pytest
+            for how in ("call", "other", "thread", "spawn"):
+                pytest.raises(covey.DeadlockError, alone.call, how).match("alone waits for a call of itself.*max_replicas")
+            assert other.call("end") == "call" and len(set(pids.call(1))) == 2
+            pytest.raises(covey.DeadlockError, pids.call, 2)
+            assert tree.call(1) == 3
+            try:
+                assert tree.call(2) == 9  # if the leaves of one branch come before the next branch
+            except covey.DeadlockError:
+                pass
     """
     script(text)

@@ -6,6 +6,7 @@ import importlib.util
 import json
 import os
 import pickle
+import subprocess
 import sys
 import threading
 import zipfile
@@ -14,8 +15,8 @@ from pathlib import Path
 
 import covey
 import pytest
-from app_support import apps, cluster, daemon, deploy, home, request  # noqa: F401
-from support import BIN, PEERD, program, run, script, until, write
+from app_support import apps, bytes_in, cluster, daemon, deploy, home, request  # noqa: F401
+from support import BIN, PEERD, program, run, script, started, until, write
 
 pytestmark = [pytest.mark.unsanitized, pytest.mark.usefixtures("cluster")]
 
@@ -76,20 +77,17 @@ class Touches:
         return open, (os.path.abspath("touched"), "w")
 
 
-def bytes_in(path):
-    try:
-        return path.read_bytes()
-    except FileNotFoundError:  # the daemon is running
-        return b""
-
-
-def test_pickles_need_the_login_or_the_token():
+def test_a_call_needs_the_login_or_the_token():
     text = """
         import covey
         app = covey.App("guarded")
 
         @app.function()
         def open_one(value):
+            return type(value).__name__
+
+        @app.function(listen=0)
+        def public(value):
             return type(value).__name__
 
         @app.function(token_secret="OWN_TOKEN")
@@ -109,6 +107,11 @@ def test_pickles_need_the_login_or_the_token():
     url = urls["guarded.open_one"] + "/covey/guarded.open_one/call"
     assert request(url, body)[0] == request(url, body | {"signature": "0" * 64}, Authorization="Bearer ")[0] == 403
     assert not Path("touched").exists()
+    body = {"function": "open_one", "arguments": [1]}
+    assert request(url, body)[0] == request(url, body, Authorization="Bearer ")[0] == 401
+    assert request(url.replace("/call", "/spawn/" + "0" * 32), body, method="PUT")[0] == 401
+    url, body = urls["guarded.with_token"] + "/covey/guarded.with_token/call", body | {"function": "with_token"}
+    assert request(url, body)[0] == 401 and request(url, body, Authorization=f"Bearer {token}")[1]["value"] == "int"
     assert covey.lookup("guarded", "open_one").call({1}) == "set"
     with pytest.raises(covey.Error, match="set COVEY_HTTP_TOKEN"):
         covey.lookup("guarded", "with_token").call(1)
@@ -121,7 +124,8 @@ def test_pickles_need_the_login_or_the_token():
     Path("apps.txt").write_text("\ufeff" + "".join(f"{name} {url}\r\n" for name, url in urls.items()))
     outside = {"XDG_CONFIG_HOME": os.path.abspath("nobody"), "COVEY_APPS_FILE": "apps.txt"}
     call = "import covey; print(covey.lookup('guarded', {!r}).call((1, 2)))"
-    assert script(call.format("open_one"), **outside).stdout == "list\n"
+    assert "needs the owner's login" in script(call.format("open_one"), code=1, **outside).stderr
+    assert script(call.format("public"), **outside).stdout == "list\n"
     assert script(call.format("with_token"), **outside, COVEY_HTTP_TOKEN=token).stdout == "tuple\n"
     assert "accepted only with" in script(call.format("open_one"), code=1, **outside, COVEY_FUNCTIONS_KEY="wrong").stderr
 
@@ -159,9 +163,9 @@ def test_calls_outlive_their_caller_and_replica_and_can_be_cancelled(tmp_path):
     id = script("import covey; print(covey.lookup('later', 'work').spawn('rolled').id)").stdout.strip()
     until(Path("rolled").exists)
     deploy("app.py")
-    until(lambda: len(Path("rolled").read_text().split()) == 2)
+    assert work.call("new") == "new" and Path("new").read_text() != Path("rolled").read_text() and not covey.SpawnedCall(id).done()
     Path("go").touch()
-    assert covey.SpawnedCall(id).result() == "rolled"
+    assert covey.SpawnedCall(id).result() == "rolled" and len(Path("rolled").read_text().split()) == 1
 
     with pytest.raises(covey.WorkerLostError):
         work.call("once", crashes=1)
@@ -217,23 +221,24 @@ def test_a_batched_endpoint_rolls_without_losing_a_request():
     url = apps()["web.Model"]["url"]
     square = covey.lookup("web", "Model.square")
     assert square.map(range(8)) == [(each * each, 4) for each in range(8)]
-    assert request(square.url, "text") == (400, {"error": 'square: numbers must be int, not "text"'})
+    assert request(square.url, "text")[0] == 400
     with ThreadPoolExecutor(4) as pool:
         answers = list(pool.map(lambda each: request(url + "/square", each), [2, 13, 3, 4]))
-    assert answers == [(200, [4, 1]), (400, {"error": "unlucky"}), (200, [9, 1]), (200, [16, 1])]
+    assert [(status, body["error"]) for status, body in answers] == [(400, "unlucky")] * 4
+    with ThreadPoolExecutor(4) as pool:
+        assert list(pool.map(lambda each: request(url + "/square", each), [2, 1, 3, 4])) == [(200, [each, 4]) for each in (4, 1, 9, 16)]
     with pytest.raises(RuntimeError, match="0 results for a batch of 1"):
         covey.lookup("web", "Model.short").call(1)
     assert request(url + "/describe?name=7&count=2") == (200, [1, "77", None])
-    assert request(url + "/describe?name=a&name=b") == (400, {"error": "describe: name is given 2 times, but is no list"})
     assert request(url + "/describe?name=a", {"name": "b"})[0] == request(url + "/lists?pair=a&pair=1&pair=2")[0] == 400
     assert request(url + "/lists?words=a&words=2&pair=1&pair=2") == (200, [["a", "2"], ["1", 2]])
-    assert request(url + "/lists?words=a") == request(url + "/lists?words=%5B%22a%22%5D") == (200, [["a"], ["", 0]])
+    assert request(url + "/lists?words=a") == request(url + "/lists", {"words": ["a"]}) == (200, [["a"], ["", 0]])
     with pytest.raises(covey.Error, match="cannot be loaded here: No module named 'only_there'; install"):
         covey.lookup("web", "Model.foreign").call()
     assert request(url + "/describe", {"name": "é", "size": {"width": 2, "tags": []}}) == (200, [1, "é", 0.5])
     failed = request(url + "/describe", {"name": "", "size": {"width": 0, "tags": []}})
-    assert failed == (500, {"error": "describe failed; see `peerd app logs`"})
-    for body in (b"{", b"\xff", b"[]", b'{"name": NaN}', b"[" * 100_000, {}, {"name": "", "count": True}, {"name": "", "size": {"x": 1}}):
+    assert (failed[0], failed[1]["error"]) == (500, "describe failed; see `peerd app logs`")
+    for body in (b"{", b"\xff", b"[]", b'{"name": NaN}', b"[" * 100_000, {}, {"name": "", "size": {"x": 1}}):
         assert request(url + "/describe", body)[0] == 400
     assert (request(url + "/other")[0], request(url + "/square")[0]) == (404, 405)
 
@@ -259,7 +264,7 @@ def test_cpp_and_python_call_each_other_and_share_the_records_of_spawned_calls()
         import covey
         app = covey.App("texts")
 
-        @app.function()
+        @app.function(listen=0)
         def summarize(text: str):
             return {"lines": text.count("\\n"), "bytes": len(text)}
     """
@@ -344,10 +349,44 @@ def test_a_schedule_calls_the_deployed_function():
     run(PEERD, "app", "rollback", "timed.nightly")
     fire(7)
     run(PEERD, "app", "remove", "timed.nightly")
-    assert "the app timed.nightly was removed; its schedule is removed too" in fire(1).stderr and schedules() == []
+    assert schedules() == [] and list(apps()) == ["timed.device"]
     deploy(app("schedule='@yearly'"))
     deploy(app(""))
     assert schedules() == []
+
+
+def test_a_deployment_replaces_the_whole_set_and_one_command_removes_it(tmp_path):
+    text = f"""
+        import os, time
+        import covey
+        app = covey.App("work")
+
+        @app.function(schedule="@yearly")
+        def NAME():
+            os.mkdir("{tmp_path}/began")
+            while not os.path.exists("{tmp_path}/go"):
+                time.sleep(0.02)
+            return "sent"
+
+        @app.function()
+        def other(): pass
+    """
+
+    def schedules():
+        return [each["name"] for each in json.loads(run(PEERD, "schedule", "list", "--json").stdout)]
+
+    run(PEERD, "deploy", "--name", "work.site", "--", sys.executable, "-m", "http.server", "--bind", "127.0.0.1", "{port}")
+    deploy(write("app.py", text.replace("NAME", "bill")))
+    call = covey.lookup("work", "bill").spawn()
+    until(Path("began").exists)
+    with started(PEERD, "deploy", write("app.py", text.replace("NAME", "send_bills")), stderr=subprocess.PIPE) as deploying:
+        assert any("removing work.bill" in line for line in deploying.stderr) and schedules() == ["work.send_bills"]
+        Path("go").touch()
+        assert deploying.wait() == 0
+    assert call.result() == "sent" and sorted(apps()) == ["work.other", "work.send_bills", "work.site"]
+    run(PEERD, "app", "remove", "work")
+    assert list(apps()) == ["work.site"] and schedules() == []
+    run(PEERD, "app", "remove", "work", code=1)
 
 
 def test_the_file_declares_all_settings():

@@ -113,8 +113,10 @@ def test_spawned_calls_are_stored_and_read_while_no_replica_can_start(tmp_path):
         def front(id):
             return covey.SpawnedCall(id).result(), Slow.run.spawn("inner").id
 
-        with app.run():
-            import pytest
+        if __name__ != "__main__":
+            app.deploy()  # which ends the import
+        import pytest
+        with pytest.raises(covey.Error, match="(?s)1 of its spawned calls have failed.*FileExistsError"), app.run():
             from app_support import apps, until
             first = Slow.run.spawn("first")
             assert first.result() == "first"
@@ -130,8 +132,7 @@ def test_spawned_calls_are_stored_and_read_while_no_replica_can_start(tmp_path):
             until(lambda: os.path.exists("second") and os.path.exists("inner"))
             assert second.result() == "second" and not os.path.exists("cancelled")
             until(Slow.run.spawn("first").done)
-            Slow.run.spawn("endless", 600)
+            Slow.run.spawn("last", 1)
     """
     done = script(text, **PYTHON_FOR_CPP)
-    assert done.stdout.count("runs first") == 2 and "1 of its spawned calls end unfinished" in done.stderr
-    assert "1 of its spawned calls have failed, one with FileExistsError" in done.stderr
+    assert done.stdout.count("runs first") == 2 and "runs last" in done.stdout

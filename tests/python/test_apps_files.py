@@ -1,11 +1,11 @@
-"""A result comes with its files on every path, and a script hears of stale copies and of calls that are dropped."""
+"""A result comes with its files on every path, readers see their caller's writes, and a run waits for its calls."""
 
 import os
-import re
+import json
 
 import pytest
-from app_support import cluster, home  # noqa: F401
-from support import script, write
+from app_support import cluster, daemon, home  # noqa: F401
+from support import PEERD, PYTHON_FOR_CPP, run, script, write
 
 pytestmark = [pytest.mark.unsanitized, pytest.mark.usefixtures("cluster")]
 
@@ -48,93 +48,144 @@ def test_every_kind_of_map_and_variant_commits():
     script(text)
 
 
-def test_a_map_warns_of_a_lost_replica_and_a_call_of_a_stale_copy():
+def test_a_reader_sees_what_its_caller_has_written_on_every_path():
     text = """
-        import os, sys
+        import pathlib
         import covey
-        volume = covey.Volume("vol")
-        app = covey.App("doubts")
+        volume, app, file = covey.Volume("vol"), covey.App("fresh"), pathlib.Path("data/input")
 
-        @app.function(retries=1, volumes={"data": "other"})
-        def crash(marker):
-            if not os.path.exists(marker):
-                os.mkdir(marker)
-                os._exit(1)
+        @app.function(volumes={"data": volume})
+        def write(text, reads=False):
+            file.write_text(text)
+            return reads and read.call()
+
+        @app.function(volumes={"data": volume})
+        def steps():
+            for each in "xy":
+                file.write_text(each)
+                yield each
+                while not pathlib.Path(f"data/{each}").exists():
+                    pass
 
         @app.function(volumes={"data:ro": volume})
-        def read():
-            return open("data/input").read()
+        def read(_=None):
+            return file.read_text()
 
         @app.function()
-        def outer():
-            return read.call()
+        def outer(text=None, reads=True):
+            text and write.call(text)
+            return reads and read.call()
 
         if __name__ == "__main__":
             volume.write("input", b"old")
             with app.run():
                 assert read.call() == "old"
-                volume.write("input", b"new")
-                read.reload(restart=False)
-                assert read.call() == "new"
-                print("fresh", file=sys.stderr)
-                volume.write("input", b"newest")
-                for call in (read.call, outer.call, lambda: read.spawn().result()):
-                    covey._apps.notices._shown.clear()
-                    assert call() == "new"
-                crash.map([os.path.abspath("crashed")])
+                readers = read.call, outer.call, lambda: read.spawn().result(), lambda: read.map([0])[0]
+                writers = write.call, lambda text: volume.write("input", text.encode()), lambda text: outer.call(text, False), write.spawn
+                for number, (writer, reader) in enumerate([*zip(writers, readers), *zip(writers, reversed(readers))]):
+                    getattr(writer(str(number)), "result", str)()
+                    assert reader() == str(number), number
+                assert outer.call("nested") == "nested" and write.call("own", reads=True) == "own"
+                for each in steps.stream():
+                    assert read.call() == each
+                    volume.write(each, b"")
     """
-    before, after = script(text).stderr.split("fresh\n")
-    assert "has answered without" not in before and after.count(".read has answered without what this script has written") == 3
-    assert "has lost a replica" in after
+    assert "covey: warning" not in script(text).stderr
 
 
-def test_a_commit_and_the_end_of_a_run_warn_of_a_replica_that_a_call_has_lost():
+def test_a_lost_process_loses_no_files_and_a_lost_machine_fails_the_commit():
     text = """
         import os, sys
         import covey
         app = covey.App("lost")
 
-        @app.function(retries=1, volumes={"data": "vol"})
-        def crash(marker):
-            if not os.path.exists(marker):
+        @app.function(retries=1, volumes={"data": "vol"}, where={"kind": "worker"})
+        def store(name, marker=None, victim=None):
+            open(f"data/{name}", "w").close()
+            if marker and not os.path.exists(marker):
                 os.mkdir(marker)
+                victim and os.kill(victim, 9)
                 os._exit(1)
 
         with app.run():
-            crash.call(os.getcwd())
-            crash.call(os.path.abspath("first"))
-            for _ in range(2):
-                crash.commit()
-                print("committed", file=sys.stderr)
-            crash.call(os.path.abspath("second"))
+            import pytest
+            store.call("a")
+            store.call("b", os.path.abspath("first"))
+            store.commit()
+            assert covey.Volume("vol").list() == ["a", "b"]
+            store.call("c")
+            pytest.raises(covey.WorkerLostError, store.options(retries=0).call, "d", os.path.abspath("second"), int(os.environ["WORKER"]))
+            pytest.raises(covey.CommitError, store.commit)
+            os._exit(0)
     """
-    assert [each.count("has lost a replica") for each in script(text).stderr.split("committed\n")] == [1, 0, 1]
+    invitation = json.loads(run(PEERD, "invite", "--json", "--machines", "1").stdout)["invitation"]
+    options = ["--worker", "--name", "two", "--label", "kind=worker", "--state-dir", "two", "--programs", "programs"]
+    with daemon(PEERD, "join", invitation, "--bind", "127.0.0.1:0", *options) as worker:
+        assert "covey: warning" not in script(text, WORKER=str(worker.pid)).stderr
 
 
-def test_a_run_reports_the_calls_that_its_functions_have_spawned():
+def test_a_run_waits_for_all_calls_that_were_spawned_in_it():
     text = """
-        import time
+        import sys, time
         import covey
         app = covey.App("nested")
 
-        @app.function()
-        def work(seconds):
-            time.sleep(seconds)
+        @app.function(volumes={"out": "results"})
+        def work(name, more=0):
+            time.sleep(0.5)
+            open(f"out/{name}", "x").close()
+            more and work.spawn(f"{name}+", more - 1)
 
-        @app.function()
-        def plan():
-            work.spawn(0).result()
-            work.spawn(600)
-
-        @app.function()
-        def top():
-            plan.call()
+        @app.function(listen=0)
+        def plan(name):
+            work.spawn(name)
 
         if __name__ == "__main__":
+            from app_support import request
             with app.run():
-                top.call()
+                work.spawn("own", 1)
+                plan.call("nested")
+            with app.run():
+                assert request(plan.url + "?name=web")[0] == 200
+                sys.exit()
     """
-    assert re.findall(r"\.(\w+): (\d+) of its spawned calls end unfinished", script(text).stderr) == [("work", "1")]
+    script(text, **PYTHON_FOR_CPP)
+    assert run(PEERD, "volume", "get", "results", "/", "files") and sorted(os.listdir("files")) == ["nested", "own", "own+", "web"]
+
+
+@pytest.mark.parametrize("action", ["work.commit()", "work.reload()", "app.deploy()"])
+def test_a_spawned_call_with_a_volume_finishes_before_its_replica_ends(action, tmp_path):
+    text = f"""
+        import os, threading, time
+        import covey
+        app = covey.App("once")
+
+        @app.function(volumes=dict(data="vol"))
+        def invoice():
+            with open("data/sent", "a") as file:
+                file.write("x")
+            os.makedirs("{tmp_path}/began", exist_ok=True)
+            while not os.path.exists("{tmp_path}/go"):
+                time.sleep(0.02)
+
+        if __name__ == "__main__":
+            from app_support import apps, until
+            app.deploy()
+            work = covey.lookup("once", "invoice")
+            call = work.spawn()
+            until(lambda: os.path.exists("began"))
+
+            def release():
+                until(lambda: "stopping" in [each["state"] for each in apps()["once.invoice"]["replicas"]])
+                time.sleep(1)
+                os.mkdir("go")
+
+            threading.Thread(target=release).start()
+            {action}
+            call.result()
+            assert covey.Volume("vol").read("sent") == b"x"
+    """
+    script(text, **PYTHON_FOR_CPP)
 
 
 def test_names_parameters_threads_and_variants_keep_what_the_file_says():
@@ -177,9 +228,7 @@ def test_names_parameters_threads_and_variants_keep_what_the_file_says():
                 pathlib.Path("helper.py").write_text("FACTOR = 300")
                 assert Small.size.options(env={"SIZE": "other"}).call() == ("other", 2, 50)
     """
-    errors = script(text).stderr
-    assert "decimal's precision" not in errors
-    assert "large has written helper.py, model.bin outside its volumes" in errors and "does not see" not in errors
+    assert "covey: warning" not in script(text).stderr
 
 
 def test_files_are_committed_before_a_read_a_step_and_an_acknowledgement():

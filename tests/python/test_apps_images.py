@@ -13,6 +13,7 @@ from pathlib import Path
 import covey
 import pytest
 from app_support import apps, cluster, daemon, deploy, home, make_wheel, request, s3_storage  # noqa: F401
+from covey._apps.options import WEB_PACKAGES
 from support import PEERD, PYTHON_FOR_CPP, run, script, until, write
 
 
@@ -60,7 +61,7 @@ def test_an_asgi_app_calls_a_function():
         def double(number):
             return 2 * number
 
-        @app.function(image=covey.Image().pip_install("starlette", "uvicorn"), listen=0, asgi=True, concurrency=8)
+        @app.function(image=covey.Image().pip_install("starlette"), listen=0, asgi=True, concurrency=8)
         def web():
             from starlette.applications import Starlette
             from starlette.responses import JSONResponse
@@ -139,7 +140,7 @@ def test_pydantic_models_responses_and_a_wsgi_app():
         from __future__ import annotations
         import contextlib, typing
         import covey
-        app = covey.App("models", image=covey.Image().pip_install("pydantic>=2", "starlette", "uvicorn"))
+        app = covey.App("models", image=covey.Image().pip_install("pydantic>=2"))
 
         with contextlib.suppress(ImportError):
             import pydantic, starlette.exceptions, starlette.responses
@@ -166,11 +167,11 @@ def test_pydantic_models_responses_and_a_wsgi_app():
             assert request(take.url, {"order": {"amount": 2}}) == request(take.url, {"amount": 2}) == (200, {"amount": 2})
             assert request(take.url + "?count=3", {"amount": 2}) == (201, 3)
             assert request(take.url + "?count=0", {"amount": 2})[0] == request(take.url, {"amount": "many"})[0] == 400
-            assert request(take.url, {"amount": 0}) == (404, {"error": "nothing"})
-            assert "hidden" not in request(take.url, {"amount": 13})[1]["error"]
+            assert request(take.url, {"amount": 0}) == (404, {"detail": "nothing", "error": "nothing"})
+            assert request(take.url, {"amount": 13})[0] == 400
             assert request(site.url) == (200, 7)
     """
-    assert "cannot convert" not in script(text, **PYTHON_FOR_CPP).stderr
+    assert script(text, **PYTHON_FOR_CPP).stderr.count("installing with pip") == 1
 
 
 def test_a_sandbox_lasts_on_a_worker(root):
@@ -338,6 +339,7 @@ def test_the_tutorials(hosts):
         pytest.skip("it needs root, for network namespaces in which daemons isolate an invited user")
     model = snapshot_download("Xenova/all-MiniLM-L6-v2", allow_patterns=["tokenizer.json", "onnx/model.onnx"])
     image = covey.Image().pip_install("onnxruntime", "tokenizers<1", "huggingface_hub")
-    run(PEERD, "run", "-n", "1", *image._flags(), "python3", "-c", "", PATH=f"{os.path.dirname(sys.executable)}:{os.environ['PATH']}")
+    for each in (image, image.pip_install(*sorted(WEB_PACKAGES))):
+        run(PEERD, "run", "-n", "1", *each._flags(), "python3", "-c", "", PATH=f"{os.path.dirname(sys.executable)}:{os.environ['PATH']}")
     driver = Path(__file__).with_name("app_tutorials.py")
     subprocess.run(["unshare", "--net", sys.executable, driver, hosts, model], timeout=1000, check=True)

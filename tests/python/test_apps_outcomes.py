@@ -73,7 +73,7 @@ def ask(self, name, request, asks_all=False, real=Cluster.ask_about_function):
     return real(self, name, request, asks_all)
 
 with pytest.raises(covey.CommitError, match="the files of vol are kept"), mock.patch.object(Cluster, "ask_about_function", ask):
-    with app.run(isolated=True):
+    with app.run():
         store.spawn("a").result()
         [chunks] = pathlib.Path().glob("state/**/volumes/vol/chunks")
         shutil.rmtree(chunks)

@@ -1,70 +1,56 @@
-"""What a replica makes of a web request, without a daemon."""
+"""What a replica makes of JSON and of a WSGI request, without a daemon."""
 
 import dataclasses
 import datetime
-import decimal
 import io
-import re
+import sys
 import types
 from typing import Annotated
 
+import fastapi
 import numpy
+import pydantic
 import pytest
-from covey._apps import values
-from covey._apps.calls import Refusal
-from covey._apps.conversion import Parameters, check_decimals, convert, from_query
-from covey._apps.web import _parse_query
+from covey._apps.conversion import Types, Unfit, plain
+from covey._apps.values import dump_json
 from covey._apps.wsgi import completed
 
 
-def marker(name, default=...):
-    """Imitates the classes of fastapi/params.py, which extend pydantic's FieldInfo."""
-    members = {"__module__": "fastapi.params", "is_required": lambda self: default is ..., "get_default": lambda self, **_: default}
-    return type(name, (), members)()
+class Public(pydantic.BaseModel):
+    name: str
 
 
-def test_the_markers_of_fastapi_are_never_arguments():
-    optional, required, header, depends = marker("Query", False), marker("Query"), marker("Header", None), marker("Depends")
+def test_pydantic_converts_the_json_of_a_call_and_its_result():
+    limited, usual = fastapi.Query(10, le=100), pydantic.Field(5, gt=0)
 
-    def clean(dry_run: bool = optional, days: int = required, agent: str = header): ...
-    def private(user: str = depends): ...
-    def annotated(user: Annotated[str, depends]): ...
+    def report(day: datetime.date, count: int = limited, size: int = usual, *more: float) -> list[Public]: ...
+    def private(user: Annotated[str, fastapi.Depends(str)]): ...
+    def double(numbers: Annotated[list[int], "counts"]) -> list[Public]: ...
 
-    parameters = Parameters(clean, False)
-    assert parameters.bind([], {"days": 2}, convert) == ((False, 2, None), {})
-    pytest.raises(TypeError, parameters.bind, [], {}, convert).match("days")
-    assert [each.split()[1] for each in parameters.doubts(True)] == ["agent"]
-    for function in (private, annotated):
-        pytest.raises(TypeError, Parameters(function, False).check_for_web).match("Depends of user")
-
-
-def test_a_default_whose_type_a_query_would_not_have_is_reported():
-    def report(flags=re.ASCII, day=datetime.date.min, price=decimal.Decimal(1), name="", other=None): ...
-
-    assert [each.split()[1] for each in Parameters(report, False).doubts(True)] == ["flags", "day", "price"]
+    own = Types(report, False)
+    assert own.bind_json(["2024-02-29"]) == ((datetime.date(2024, 2, 29), 10, 5), {})
+    assert repr(own.bind_json(["2024-02-29", 1, 2, 3])[0][1:]) == "(1, 2, 3.0)"
+    for wrong, cause in (([], "day"), (["2023-02-29"], "day"), (["2024-02-29", 5000], "count: .* 100"), (["2024-02-29", 1, 0], "size")):
+        pytest.raises(Unfit, own.bind_json, wrong).match(cause)
+    assert own.shape([{"name": "ann", "password_hash": "hidden"}]) == [{"name": "ann"}]
+    pytest.raises(Unfit, Types(private, False).bind_json, ["admin"]).match("user comes from a web request")
+    assert Types(double, True).bind_json([1]) == ((1,), {}) and Types(double, True).shape({"name": "a", "b": 1}) == {"name": "a"}
 
 
-def test_a_decimal_is_refused_if_its_number_has_lost_digits():
-    order = dataclasses.make_dataclass("Order", [("prices", list[decimal.Decimal]), ("weight", float)])
-    converted = convert({"prices": [9.99, 1.0], "weight": 2.0}, order, "order")
-    check_decimals(converted, "[9.9900000000000002, 1.000, 2.000000000000000001]")
-    for precision in range(3, 30):
-        check_decimals(converted, f"[{9.99:.{precision}g}, {9.99:.{precision}f}]")
-    pytest.raises(TypeError, check_decimals, converted, "[9.99, 1.000000000000000001]").match("would be rounded to 1.0")
-    pytest.raises(TypeError, from_query, ["[1.000000000000000001]"], list[decimal.Decimal], "prices")
+def test_without_pydantic_only_the_types_of_json_are_taken(monkeypatch):
+    def work(words: dict[str, list[int] | None], other, day: datetime.date | None = None): ...
+
+    monkeypatch.setitem(sys.modules, "pydantic", None)
+    assert Types(work, False).bind_json([{"a": [1]}, 2]) == (({"a": [1]}, 2), {})
+    pytest.raises(Unfit, Types(work, False).bind_json, [{}, 2, "2024-02-29"]).match("needs pydantic")
 
 
-def test_json_that_loses_labels_or_units_is_reported(monkeypatch):
-    told: list[str] = []
-    monkeypatch.setattr(values, "tell_everyone", told.append)
-    series = types.SimpleNamespace(tolist=lambda: [2], to_dict=dict, index=["dog"])
-    assert values.dump_json([numpy.arange(2), numpy.float32(1)]) == b"[[0, 1], 1.0]" and not told
-    assert values.dump_json([series, numpy.array([5], "datetime64[ns]")]) == b"[[2], [5]]" and len(told) == 2
-
-
-def test_a_query_is_utf8():
-    assert _parse_query("a=café&b=caf%C3%A9".encode().decode("latin-1")) == {"a": ["café"], "b": ["café"]}
-    pytest.raises(Refusal, _parse_query, "a=caf%E9")
+def test_json_keeps_labels_and_units():
+    series = types.SimpleNamespace(tolist=lambda: [2], to_dict=lambda: {"dog": numpy.int64(2)})
+    times = numpy.array([5], "datetime64[ns]"), numpy.array([1_500_000_000], "timedelta64[ns]")
+    assert dump_json([numpy.arange(2), numpy.float32(1), series, *times]) == b'[[0, 1], 1.0, {"dog": 2}, ["1970-01-01T00:00:00.000000005"], [1.5]]'
+    row = dataclasses.make_dataclass("Row", ["vector"], frozen=True)
+    assert plain({"rows": [row(numpy.arange(2))]}) == {"rows": [row([0, 1])]}
 
 
 def test_a_wsgi_app_gets_the_length_of_a_chunked_body_and_its_response_is_closed():

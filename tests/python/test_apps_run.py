@@ -4,8 +4,8 @@ import sys
 
 import covey
 import pytest
-from app_support import apps, cluster, home, own_daemon_runs  # noqa: F401
-from support import script, started, until, write
+from app_support import apps, bytes_in, cluster, home, own_daemon_runs  # noqa: F401
+from support import run, script, started, until, write
 
 pytestmark = pytest.mark.unsanitized
 
@@ -71,7 +71,7 @@ def test_a_script_runs_its_functions_on_this_machine(tmp_path):
     assert done.stdout.count("from Python\n") == done.stderr.count("from a child\n") == 2 and "inner has RemoteFunction" in done.stdout
     assert 'File "script.py", line 27, in inner\n    raise Odd(number, "more")' in done.stdout and "_apps" not in done.stdout
     until(lambda: not own_daemon_runs(tmp_path))
-    assert script("import covey; print(covey.Volume('results').list(), covey.Secret('WORD').exists())").stdout == "['seen'] True\n"
+    assert script("import covey; print(covey.Volume('results').list(), covey.Secret('WORD').exists())").stdout == "['seen'] False\n"
 
 
 @pytest.mark.usefixtures("cluster")
@@ -176,3 +176,32 @@ def test_the_lines_of_overlapping_calls_stay_whole():
             say.map(range(100))
     """
     assert sorted(script(text).stdout.splitlines()) == sorted(" ".join([str(number)] * 50) for number in range(100))
+
+
+@pytest.mark.parametrize("place", ["home", "cluster"])
+def test_a_secret_from_a_variable_belongs_to_its_run(place, request, tmp_path):
+    request.getfixturevalue(place)
+    text = """
+        import os, subprocess, sys, time
+        import covey
+        app, AT_IMPORT = covey.App("migrate"), os.environ.get("DATABASE_URL")
+
+        @app.function(secrets=["DATABASE_URL"])
+        def target(prints=False):
+            prints and print(AT_IMPORT)
+            return AT_IMPORT, os.environ["DATABASE_URL"]
+
+        if __name__ == "__main__":
+            with app.run(isolated=sys.argv[1] != "shared"):
+                print(*set(target.call()), flush=True)
+                if sys.argv[1] == "outer":
+                    subprocess.run([sys.executable, __file__, "inner"], env=os.environ | {"DATABASE_URL": "production-url"}, check=True)
+                    target.reload()
+                    print(*set(target.call(prints=True)))
+    """
+    write("migrate.py", text)
+    script("import covey; covey.Secret('DATABASE_URL').set('stored-url')")
+    assert run(sys.executable, "migrate.py", "outer", DATABASE_URL="staging-url").stdout.split() == ["staging-url", "production-url", *["staging-url"] * 2]
+    assert run(sys.executable, "migrate.py", "plain").stdout == "stored-url\n"
+    assert run(sys.executable, "migrate.py", "shared", DATABASE_URL="staging-url").stdout == "stored-url\n"
+    assert not [each for each in tmp_path.glob("state/**/*") if b"staging-url" in bytes_in(each)]

@@ -47,11 +47,9 @@ def test_a_job_makes_the_calls_of_its_minute_and_skips_those_that_are_due_during
         sleep(12 if len(calls) == 2 else 1)
         return 3 if len(calls) == 3 else 0
 
-    monkeypatch.setenv("PATH", "")
     monkeypatch.setattr(scheduled, "time", types.SimpleNamespace(time=lambda: now[0], sleep=sleep))
-    monkeypatch.setattr(scheduled, "_check_deployed", lambda app: None)
     monkeypatch.setattr(scheduled, "_call", call)
-    assert scheduled.run("app", "name", 0, "", "", 10) == 3 and calls == [601, 610, 630, 640, 650]
+    assert scheduled.run("app", "name", 0, "", 10) == 3 and calls == [601, 610, 630, 640, 650]
 
 
 def test_an_exit_in_a_child_task_is_the_error_of_its_call_and_the_loop_goes_on():

@@ -1,8 +1,10 @@
 """Functions that pass files to each other through a volume."""
 
+import json
+
 import covey
 import pytest
-from app_support import cluster, deploy, home  # noqa: F401
+from app_support import apps, cluster, daemon, deploy, home  # noqa: F401
 from covey._control import Client
 from support import LIMIT_S, PEERD, PYTHON_FOR_CPP, run, script, write
 
@@ -45,9 +47,38 @@ with app.run():
     reader.reload()
     assert reader.call() == ["a", "b"]
 """
-    errors = script(APP.lstrip().replace("OPTIONS", options) + text, **PYTHON_FOR_CPP).stderr
-    assert "script.py:9: a running reader does not see what writer writes to the volume vol" in errors
-    assert errors.count("does not see") == 1
+    assert "covey: warning" not in script(APP.replace("OPTIONS", options) + text, **PYTHON_FOR_CPP).stderr
+
+
+def test_functions_share_a_folder_on_a_machine_where_all_of_them_fit():
+    text = """
+        import sqlite3
+        import covey
+        app = covey.App("shop", volumes={"data": "ledger"})
+
+        def insert():
+            with sqlite3.connect("data/shop.db") as database:
+                database.execute("create table if not exists entries(kind)")
+                database.execute("insert into entries values(1)")
+                return database.execute("select count(*) from entries").fetchone()[0]
+
+        @app.function(FIRST)
+        def order():
+            return insert(), refund.call(), insert()
+
+        @app.function(SECOND)
+        def refund():
+            return insert()
+    """
+    invitation = json.loads(run(PEERD, "invite", "--json", "--machines", "1").stdout)["invitation"]
+    options = ["--worker", "--name", "two", "--label", "zone=b", "--gpus", "2", "--state-dir", "two", "--programs", "programs"]
+    with daemon(PEERD, "join", invitation, "--bind", "127.0.0.1:0", *options):
+        for number, needs in enumerate(["gpus=2", "where={'zone': 'b'}"]):
+            deploy(write("app.py", text.replace("FIRST", "").replace("SECOND", needs)))
+            assert covey.lookup("shop", "order").call() == tuple(range(3 * number + 1, 3 * number + 4))
+            assert {each["machine"] for app in apps().values() for each in app["replicas"]} == {"two"}
+    refused = deploy(write("app.py", text.replace("FIRST", "where={'zone': 'a'}").replace("SECOND", needs)), code=1)
+    assert "no machine has both zone=a and zone=b" in refused.stderr and ":shared" in refused.stderr
 
 
 def test_each_firing_of_a_schedule_sees_the_latest_version():

@@ -1,80 +1,112 @@
-"""The types, errors and streams of web endpoints. test_apps_images.py has those that need other packages."""
+"""What web endpoints add to FastAPI, and servers of their own. test_apps_fastapi.py compares the rest."""
 
-import re
 import socket
-import typing
 
 import pytest
 from app_support import apps, cluster, deploy, home, request  # noqa: F401
-from covey._apps.conversion import Parameters, convert, from_query
 from support import PEERD, PYTHON_FOR_CPP, run, script, write
 
 pytestmark = [pytest.mark.unsanitized, pytest.mark.usefixtures("cluster")]
 
 
-def test_an_endpoint_converts_streams_and_hides_the_text_of_libraries():
+def test_an_endpoint_takes_arguments_by_name_streams_and_hides_the_text_of_libraries():
     text = """
-        import dataclasses, datetime, decimal, enum, http.client, typing, urllib.request, uuid
-        import covey
+        import dataclasses, datetime, decimal, enum, http.client, json, time, typing, urllib.request, uuid
+        import covey, fastapi, numpy, pydantic
         app = covey.App("typed")
 
         class Level(enum.Enum):
             LOW = 1
-
-        class Unknown:
-            pass
 
         @dataclasses.dataclass
         class Visit:
             day: datetime.date
             levels: set[Level]
 
-        @app.cls(listen=0)
+        class Message(pydantic.BaseModel):
+            message: str = "none"
+
+        class Secret(Message):
+            password_hash: str
+
+        @app.cls(listen=0, timeout=100)
         class Site:
             @covey.method
-            def query(self, level: Level, price: decimal.Decimal, id: uuid.UUID | None = None, mode: typing.Literal["a", 2] = "a"):
-                return level is Level.LOW, price * 3, id and id.int, mode
+            def query(self, price: decimal.Decimal, count: int = fastapi.Query(1, le=9), size: int = pydantic.Field(5, gt=0), other=None):
+                return str(price * 3), count, size, other
 
             @covey.method
-            def body(self, visit: Visit, other: list[Unknown] = []):
-                return Visit(visit.day + datetime.timedelta(1), visit.levels)
+            def body(self, visit: Visit, days: int = 1):
+                return Visit(visit.day + datetime.timedelta(days), visit.levels)
+
+            @covey.method
+            def message(self, message: Message) -> Message:
+                return Secret(message=message.message, password_hash="hidden")
+
+            @covey.method
+            def whole(self, data: dict):
+                return data
+
+            @covey.method
+            async def raw(self, request: fastapi.Request, data: bytes = fastapi.Body()):
+                return len(data), len(await request.body())
+
+            @covey.method
+            def arrays(self) -> dict[str, numpy.ndarray | float]:
+                return {"rows": numpy.eye(2), "mean": numpy.float32(0.5), "none": float("nan")}
 
             @covey.method
             def fail(self, how: str):
                 if how == "own":
                     raise ValueError("for the caller")
-                return int("hidden") if how == "builtin" else Level("hidden")
+                return int("hidden") if how == "builtin" else json.loads("hidden")
 
             @covey.method
-            def lines(self, fails: bool = False, count=2):
-                yield from ({"a": 1}, 2)
+            def lines(self, fails: bool = False, count: int = 2) -> typing.Iterator[Message]:
+                yield from [Secret(password_hash="hidden")] * count
                 assert not fails
+
+        @app.function(listen=0, timeout=0.1)
+        def slow():
+            time.sleep(600)
 
         with app.run():
             import pytest
             from app_support import apps, request, until
             query, fetch = Site.query.url, urllib.request.build_opener(urllib.request.ProxyHandler({})).open
-            assert request(f"{query}?level=1&price=0.1&id={uuid.UUID(int=5)}&mode=2") == (200, [True, "0.3", 5, 2])
-            for wrong in ("level=2&price=1", "level=true&price=1", "level=1&price=NaN", "level=1&price=1&id=5", "level=1&price=1&mode=b"):
-                assert request(f"{query}?{wrong}")[0] == 400, wrong
-            call = query.replace("/query", f"/covey/{min(apps())}/call")
-            for path, body in ((query, b'{"level": 1, "price": %b}'), (call, b'{"function": "query", "arguments": [1, %b]}')):
-                assert "would be rounded" in request(path, body % b"1.000000000000000001")[1]["error"]
+            assert request(f"{query}?price=0.1") == (200, ["0.3", 1, 5, None])
+            assert request(f"{query}?size=2", {"price": 1, "count": 9, "other": [1, None]}) == (200, ["3", 9, 2, [1, None]])
+            for wrong in ({}, {"price": "x"}, {"price": 1, "count": 10}, {"price": 1, "size": 0}):
+                status, answer = request(query, wrong)
+                assert status == 400 and max(wrong, default="price", key=[*wrong].index) in answer["error"], answer
             visit, later = {"day": "2024-02-28", "levels": [1, 1]}, {"day": "2024-02-29", "levels": [1]}
             assert request(Site.body.url, {"visit": visit}) == request(Site.body.url, visit) == (200, later)
-            assert request(Site.fail.url + "?how=own") == (400, {"error": "for the caller"})
+            assert request(Site.body.url, {"visit": later, "days": 0}) == request(Site.body.url + "?days=0", later) == (200, later)
+            for body in ({"message": "hi"}, {"message": {"message": "hi"}}):
+                assert request(Site.message.url, body) == (200, {"message": "hi"})
+            name = next(each for each in apps() if each.endswith("Site"))
+            call = query.replace("/query", f"/covey/{name}/call")
+            assert request(call, {"function": "message", "arguments": [{}]})[1]["value"] == {"message": "none"}
+            assert request(Site.whole.url, {"data": 1}) == (200, {"data": 1}) and request(Site.raw.url, b"12") == (200, [2, 2])
+            assert request(Site.arrays.url) == (200, {"rows": [[1, 0], [0, 1]], "mean": 0.5, "none": None})
+            assert request(Site.fail.url + "?how=own") == (400, {"detail": "for the caller", "error": "for the caller"})
             for how in ("builtin", "library"):
-                assert request(f"{Site.fail.url}?how={how}") == (400, {"error": "a value is not valid; see `peerd app logs`"})
-            logged = ("for the caller", "'hidden' is not a valid Level", "level must be one of 1")
-            until(lambda: all(each in covey._control.Client().app_log(*apps()) for each in logged))
-            assert fetch(Site.lines.url).read() == b'{"a": 1}\\n2\\n'
+                status, answer = request(f"{Site.fail.url}?how={how}")
+                assert (status, answer["error"]) == (500, "fail failed; see `peerd app logs`")
+            until(lambda: all(each in covey._control.Client().app_log(name) for each in ("for the caller", "JSONDecodeError")))
+            assert fetch(Site.lines.url).read() == b'{"message":"none"}\\n' * 2 and fetch(Site.lines.url + "?count=0").read() == b""
             pytest.raises((http.client.HTTPException, OSError), lambda: fetch(Site.lines.url + "?fails=true").read())
-            assert fetch(urllib.request.Request(query + "?level=1&price=1", method="HEAD")).status == 200
-            assert fetch(query, iter([b'{"level": 1,', b'"price": 1}'])).read() == b'[true, "3", null, "a"]'
+            assert fetch(query, iter([b'{"count": 2,', b'"price": 1}'])).read() == b'["3",2,5,null]'
+            assert request(slow.url)[0] == 504 and Site.whole.call({1: {2}}) == Site.whole.spawn({1: {2}}).result() == {1: {2}}
+            assert [each.password_hash for each in Site.lines.stream()] == ["hidden"] * 2
     """
-    errors = script(text, **PYTHON_FOR_CPP).stderr
-    assert "script.py:17: Site cannot convert other to Unknown" in errors and ("\n" + errors).count("\ncovey: warning") == 2
-    assert "Site gets count from a URL's query as text; annotate it as int" in errors
+    assert "covey: warning" not in script(text, **PYTHON_FOR_CPP).stderr
+
+
+def test_an_endpoint_whose_annotations_cannot_be_kept_is_refused():
+    text = "import covey\napp = covey.App('site')\nclass Own: pass\n@app.function(listen=0)\ndef page{}: return 1"
+    for signature, cause in (("() -> 'Missing'", "name 'Missing' is not defined"), ("(own: Own)", "Own"), ("(**given)", "cannot have")):
+        assert cause in deploy(write("app.py", text.format(signature)), code=1).stderr
 
 
 def test_a_deployed_function_keeps_its_address_until_it_is_removed():
@@ -90,21 +122,6 @@ def test_a_deployed_function_keeps_its_address_until_it_is_removed():
     run(PEERD, "app", "remove", "site.page")
     deploy(app(port))
     assert request(f"http://127.0.0.1:{port}") == (200, 1)
-
-
-def test_an_annotated_list_is_a_list_in_a_batch_and_in_a_union():
-    def double(numbers: typing.Annotated[list[int], "counts"]):
-        return [2 * each for each in numbers]
-
-    assert Parameters(double, True).bind([1], {}, convert) == ((1,), {})
-    listed = double.__annotations__["numbers"]
-    for texts in (["1"], ["1", "2"]):
-        assert from_query(texts, listed | None, "n") == list(map(int, texts))
-
-
-def test_flags_can_be_combined_or_absent():
-    assert from_query(["10"], re.RegexFlag, "flags") is re.IGNORECASE | re.MULTILINE
-    assert convert(0, re.RegexFlag, "flags") is re.RegexFlag(0)
 
 
 def test_a_function_starts_a_server_of_its_own():

@@ -165,6 +165,10 @@ class Client:
     def apps(self) -> set[str]:
         return {each["name"] for each in self._ask("app.list")}
 
+    def function_loads(self) -> dict[str, float]:
+        """Returns the requests in progress of each app that is a Python function."""
+        return {each["name"]: each["load"] for each in self._ask("app.list") if os.path.basename(each["program"]) == "covey-sidecar"}
+
     def wait_for_app(self, name: str, state: str, timeout: float | None = None) -> None:
         """The state is one of `peerd app list`, or "absent". Raises TimedOutError."""
         self._ask("app.wait", name=name, state=state, timeout=timeout)

@@ -19,10 +19,10 @@ from .image import Image
 from .instances import needs_arguments
 from .loading import end_if_loading, main_name
 from .methods import Method, check_callable
-from .notices import warn_once
 from .options import POLICY_OPTIONS, Needs, Policy, Serving, check_name
 from .own_daemon import any_cluster
 from .routes import Route, route_to, token_in
+from .sources import root_of
 from .storage import Secret, Volume
 from .work import Handler
 
@@ -61,6 +61,7 @@ class Definition:
         module = sys.modules[value.__module__]
         self.module = main_name() if value.__module__ == "__main__" else value.__module__
         self.path = Path(os.path.abspath(module.__file__ or ""))
+        self.file = str(self.path.relative_to(root_of(self.module, self.path)))  # in a replica's folder
 
     @property
     def slots(self) -> int:
@@ -75,10 +76,6 @@ class Definition:
         if self._batching:
             return [Handler(self.name, self.value, self._batching.max_size, self._batching.max_wait)]
         return [Handler(self.name, self.value)]
-
-    def web_doubts(self, is_final: bool) -> Iterator[str]:
-        for each in self.handlers() if self.serving.listen is not None and not self.serving.asgi else ():
-            yield from each.parameters.doubts(is_final)
 
     def variant(self, options: Mapping[str, Any]) -> "Definition":
         """Returns it with other replicas, which a run starts at their first call."""
@@ -108,8 +105,6 @@ class Definition:
             raise TypeError("timeout and retry_on do not apply to the requests of an ASGI or WSGI app, or of a server")
         if self.serving.server and (self._given["asgi"] or self._given["wsgi"]):
             raise TypeError("it either starts a server, or returns an app for asgi or wsgi")
-        for each in self.handlers() if self.serving.listen is not None and not self.serving.asgi else ():
-            each.parameters.check_for_web()
         if len(self.app.name + self.name) > _MAX_NAMES:
             raise ValueError(f"its name and its app's have more than {_MAX_NAMES} characters together")
 
@@ -123,6 +118,9 @@ class Definition:
         if self.deployed_name != self.name:
             raise Error(f"only the script of `app.run()` can give {self.name} other replicas; define a second function", "bad_argument")
         return route_to(f"{prefix}.{self.name}")
+
+    def values(self) -> Mapping[str, str] | None:
+        return self.app._run.values_for(self) if self.app._run is not None else None
 
     def all_routes(self) -> list[Route]:
         return self.app._run.routes_of(self.name) if self.app._run is not None else [self.route()]
@@ -256,10 +254,10 @@ class App:
             idle_timeout: The seconds without calls after which its last replica stops.
             start_timeout: The seconds that a replica may take to import its file and make its instance.
             retries: How often a call is repeated if its replica is lost, and how often after an exception of `retry_on`.
-            listen: Makes it a web endpoint at this port or "IP:PORT". 0 is any free port.
+            listen: Makes it a route of FastAPI at this port or "IP:PORT". 0 is any free port. Without an image, it needs `covey[web]`.
             token_secret: The secret with the token that all its callers need once it is deployed.
             allow_unauthenticated: Lets it listen beyond loopback without a token.
-            asgi: The function returns an ASGI app, which uvicorn serves. Its image must have uvicorn.
+            asgi: The function returns an ASGI app, which uvicorn serves.
             schedule: A cron expression or a period in seconds, by which a job calls the deployed function.
             zone: The time zone of the schedule, by default UTC.
             wsgi: As `asgi`, for a WSGI app such as Flask's.
@@ -295,8 +293,6 @@ class App:
             self._definitions[name] = definition
             if replica_prefixes:
                 replica_definitions[self.name, name] = definition
-            elif not definition.needs.image._requirements and not definition.needs.image._base:  # an image may have pydantic
-                warn_once(f"{place}: {name} {each}" for each in definition.web_doubts(is_final=False))
             if not definition.is_class:
                 return Function(name, definition, definition.value)
             if getattr(vars(value).get("_covey_target"), "app", None) is self:  # the class itself goes on calling its first name
@@ -309,19 +305,20 @@ class App:
     cls = function
 
     @contextlib.contextmanager
-    def run(self, *, isolated: bool = False) -> Iterator[None]:
+    def run(self, *, isolated: bool = True) -> Iterator[None]:
         """Runs the functions for the time of a `with` block, on the login's cluster, or on this machine if there is none.
 
-        They have names of their own, so a deployment of the app is not affected. They end with the block, or with this process.
+        They have names of their own, so a deployment of the app is not affected. They end with this process, or with the block, which
+        waits for their spawned calls. They get the script's values, and a secret from its variable of that name, if there is one.
 
         Args:
-            isolated: Its queues, dictionaries and workflows of `covey.durable` start empty, and end with it. Otherwise they are those of
-                all runs and of the deployment.
+            isolated: Its queues, dictionaries and workflows of `covey.durable` start empty, and end with it. With False, they are those of
+                the deployment and of other such runs, and a stored secret outranks the script's variable.
 
         Raises:
             covey.DeploymentError: A secret is missing, an image cannot be built, or a function does not start.
             covey.CommitError: At the end of the block, a volume lacks files that a function has written.
-            covey.Error: At the end of the block, an exit hook has failed.
+            covey.Error: At the end of the block, an exit hook has failed, or a spawned call whose result nobody has read.
         """
         end_if_loading()
         from .deployment import running
@@ -338,9 +335,11 @@ class App:
     def deploy(self) -> None:
         """Keeps the functions under their names on the login's cluster, as `peerd deploy FILE.py` does.
 
+        It removes the functions and schedules that the app no longer has.
+
         Raises:
-            covey.DeploymentError: A secret is missing, an image cannot be built, or a function does not start. All keep their old builds.
-                If only a schedule cannot be added, the new builds stay, and the message says so.
+            covey.DeploymentError: A secret is missing, an image cannot be built, or a function does not start or would see other values
+                than in this script. All keep their old builds. If only a schedule cannot be added, the new builds stay, and the message says so.
         """
         end_if_loading()
         from .deployment import deploy

@@ -1,7 +1,6 @@
 """Where the queues, dictionaries and workflows of an app are, and how its script reaches them through a replica."""
 
 import base64
-import contextlib
 import functools
 import os
 import time
@@ -31,21 +30,7 @@ def location() -> str:
         raise Error("no durable location: start all daemons with the same `--storage`, or give a location", "bad_argument")
     if obstacle := host.find_unshared_storage():
         raise Error(f"the app {app} cannot have queues, dictionaries or workflows, because {obstacle}", "bad_argument")
-    warn_of_shadowing(app)
     return f"{storage}/apps/{prefix}/run" if host.this.is_isolated else f"{storage}/apps/{app}/durable"
-
-
-def warn_of_sharing(app: str) -> None:
-    """For the deployment, which cannot tell whether the app's collections have their own locations."""
-    with contextlib.suppress(Error):
-        if obstacle := host.find_unshared_storage():
-            host.tell_script(f"queues, dictionaries and workflows of the app {app} will fail without a location, because {obstacle}")
-    warn_of_shadowing(app)
-
-
-def warn_of_shadowing(app: str) -> None:
-    if host.this.shadows_deployment and not host.this.is_isolated:
-        host.tell_everyone(f"this run uses the queues and dictionaries of the deployed app {app}; app.run(isolated=True) has its own")
 
 
 def request_here(kind: str, place: Sequence[Field], verb: str, arguments: Sequence[Field], timeout: float | None) -> list[bytes]:

@@ -1,8 +1,10 @@
 """Turns a replica's requests into work, and its results into outcomes."""
 
 import dataclasses
+import dis
 import functools
 import json
+import os
 import sys
 import time
 from collections.abc import Callable, Mapping, Sequence
@@ -10,11 +12,10 @@ from typing import Any
 
 from .._control_errors import CommitError
 from .._exceptions import Error, TimedOutError
-from . import host
-from .conversion import check_decimals, convert
+from . import context, host
+from .conversion import Unfit
 from .loading import describe
 from .options import Policy
-from .public_errors import Unfit, http_status_of, public_text
 from .values import MAX_BYTES, dump_exception, dump_json, dump_pickle, load_pickle
 from .work import Handler, Outcome, Work
 from .workers import Workers
@@ -35,12 +36,30 @@ def outcome_of(status: int, value: Any, **more: str) -> dict[str, Any]:
     return {"status": status, "value": value, "result_type": "", "language": "python", **more}
 
 
+def check_ended(work: Work) -> Outcome:
+    if work.is_refused:
+        raise Refusal(429, "the replica is ending; repeat the call")
+    if work.outcome is None:  # the replica is stopping
+        raise ConnectionAbortedError
+    return work.outcome
+
+
+def _is_deliberate(error: BaseException) -> bool:
+    """Returns whether a `raise` in the app's own files has made it. A library's text, or that of `int(secret)`, may hold anything."""
+    last = error.__traceback__
+    while last is not None and last.tb_next is not None:
+        last = last.tb_next
+    if last is None or not (file := last.tb_frame.f_code.co_filename).startswith(f"{host.this.folder}/"):
+        return False
+    return "/site-packages/" not in file and os.path.isfile(file) and dis.opname[last.tb_frame.f_code.co_code[last.tb_lasti]] == "RAISE_VARARGS"
+
+
 class Calls:
     """The functions of one replica, by name."""
 
     def __init__(self, handlers: Sequence[Handler], workers: Workers, policy: Policy) -> None:
         self.handlers = {each.name: each for each in handlers}
-        self._workers, self._policy, self._folder = workers, policy, host.this.folder
+        self.workers, self.policy, self._folder = workers, policy, host.this.folder
 
     def find(self, name: object) -> Handler:
         """A method's name may have that of its class before it."""
@@ -55,46 +74,33 @@ class Calls:
         if "pickle" not in call:
             if not isinstance(call.get("arguments"), list):
                 raise Refusal(400, '"arguments" must be a list')
-            return self.prepare_json(handler, call["arguments"], {}, convert, 422, call.get("text", b""))
-        work = Work(handler, (), {}, functools.partial(self._pickled, handler.name), self._policy)
+            try:
+                return Work(handler, *handler.types.bind_json(call["arguments"]), functools.partial(self._plain, handler), self.policy)
+            except Unfit as error:
+                raise Refusal(422, f"{handler.name}: {error}") from None
+            except Exception as error:  # noqa: BLE001
+                raise Refusal(*self.public_failure(handler.name, error)) from None
+        work = Work(handler, (), {}, functools.partial(self._pickled, handler.name), self.policy)
         try:
             args, kwargs, *more = load_pickle(call["pickle"], call["main"])
             overrides, parameters = more or ({}, None)
-            work.args, work.kwargs = handler.parameters.bind(args, kwargs, None)
+            bound = handler.signature.bind(*args, **kwargs)
+            work.args, work.kwargs, work.context = bound.args, bound.kwargs, getattr(overrides, "context", {})
+            context.catch_up(work.context.get("marks", {}))
+            if self.workers.received is not None:
+                work.values = work.context.get("values", {}).get(host.this.app, self.workers.received.first)
             if overrides:
-                work.policy = dataclasses.replace(self._policy, **overrides)
+                work.policy = dataclasses.replace(self.policy, **overrides)
             if "retry_on" in overrides:
                 work.policy.check_retries()
-            if self._workers.instances is not None:
-                work.instance = self._workers.instances.choose(*(parameters or ((), {})))
+            if self.workers.instances is not None:
+                work.instance = self.workers.instances.choose(*(parameters or ((), {})))
             elif parameters is not None:
                 raise TypeError(f"bind gives the parameters of a class, and {handler.name} is a function")
         except Exception as error:  # noqa: BLE001
             work.outcome = work.encode(None, error)
             work.end()
         return work
-
-    def prepare_json(
-        self,
-        handler: Handler,
-        args: Sequence[Any],
-        kwargs: Mapping[str, Any],
-        read: Callable[[Any, Any, str], Any],
-        status: int,
-        text: bytes,
-    ) -> Work:
-        """Raises Refusal with `status` if the arguments do not fit. `text` is the JSON that they came from, or empty."""
-        try:
-            bound = handler.parameters.bind(args, kwargs, read)
-            check_decimals(bound, text)
-        except Exception as error:  # noqa: BLE001
-            if not isinstance(error, Unfit) or error.__cause__ is not None:
-                self._log(handler.name, error)
-            is_unfit = isinstance(error, TypeError | ValueError | RecursionError)
-            raise Refusal(
-                status if is_unfit else 500, f"{handler.name}: {public_text(error) if is_unfit else 'see `peerd app logs`'}"
-            ) from None
-        return Work(handler, *bound, functools.partial(self._plain, handler.name), self._policy)
 
     def run(self, prepare: Callable[[], Work], poll: Callable[[Work, bool], None], send: Callable[[list[Any]], None] | None = None) -> Work:
         """Returns the last attempt of a call once that has ended.
@@ -104,33 +110,37 @@ class Calls:
             poll: Is called while it waits, with whether this is the first attempt. An exception cancels the call.
             send: Gets what arrives in the channel of an attempt. Such a call is not repeated.
         """
-        last, attempt, is_alone = None, 0, False
+        last, attempt = None, 0
         while True:
             work = prepare()
-            work.is_alone, is_first = is_alone, attempt == 0 and not is_alone
             if work.ended.is_set():
                 break
-            self._workers.add(work)
+            self.workers.add(work)
             try:
                 while work.items is not None and send is not None and (some := work.items.take(_POLL_S)) is not None:
-                    send(some) if some else poll(work, is_first)
+                    send(some) if some else self._check_wait(work, poll, attempt == 0)
                 while not work.ended.wait(_POLL_S):
-                    poll(work, is_first)
+                    self._check_wait(work, poll, attempt == 0)
             except BaseException:
-                self._workers.cancel(work)
+                self.workers.cancel(work)
                 raise
-            if last is not None and work.is_refused and not self._workers.is_stopping:
+            if last is not None and work.is_refused and not self.workers.is_stopping:
                 return last  # the next replica would begin to count anew, and a call that spoils each would never end
-            if is_alone := work.has_failed_in_batch:
-                continue
             if not work.may_repeat or attempt >= work.policy.retries or (work.items is not None and work.items.has_had_items):
                 break
             last, due = work, time.monotonic() + work.policy.delay_after(attempt)
-            while (left := due - time.monotonic()) > 0:
-                time.sleep(min(left, _POLL_S))
+            while time.monotonic() < due or self.workers.is_running(work):
+                time.sleep(_POLL_S)
                 poll(work, False)
             attempt += 1
         return work
+
+    def _check_wait(self, work: Work, poll: Callable[[Work, bool], None], is_first: bool) -> None:
+        is_own = any(each[0] == host.this.app for each in work.context.get("chain", ()))
+        if is_own and self.workers.waits_in_vain(work) and self.workers.withdraw(work):
+            work.outcome = work.encode(None, context.waits_for_itself(host.this.app))
+        else:
+            poll(work, is_first)
 
     def commit(self, work: Work, only_flushes: bool = False) -> None:
         """Makes its outcome a failure unless the volumes get its files, or with `only_flushes`, the folders of the volumes."""
@@ -139,9 +149,6 @@ class Calls:
         except CommitError as error:
             if work.outcome is not None and work.outcome["status"] == 200:
                 work.outcome = work.encode(None, error)
-
-    def _log(self, name: str, error: BaseException) -> None:
-        print(f"{name} failed:\n{describe(error, self._folder)}", file=sys.stderr, flush=True)
 
     def _pickled(self, name: str, value: Any, error: BaseException | None) -> Outcome:
         if error is None:
@@ -157,21 +164,22 @@ class Calls:
             )
         return outcome_of(500, text.rpartition("\n")[2], pickle=dump_exception(error), traceback=text)
 
-    def _plain(self, name: str, value: Any, error: BaseException | None) -> Outcome:
-        """As in C++, the text of an unexpected exception goes only to the log."""
+    def _plain(self, handler: Handler, value: Any, error: BaseException | None) -> Outcome:
         if error is None:
             try:
-                if len(text := dump_json(value)) > MAX_BYTES:
+                types = handler.types
+                if len(text := dump_json(list(map(types.shape, value)) if types.yields else types.shape(value))) > MAX_BYTES:
                     raise ValueError("a result must not exceed 64 MiB; pass large data through a volume")
                 return outcome_of(200, json.loads(text))
             except Exception as failure:  # noqa: BLE001
-                self._log(name, failure)
-        else:
-            self._log(name, error)
-        if isinstance(error, ValueError):
-            return outcome_of(400, public_text(error))
-        if isinstance(error, TimedOutError):
-            return outcome_of(504, f"{name} has timed out")
-        if (status := http_status_of(error)) and status >= 400:
-            return outcome_of(status, str(vars(error)["detail"]))
-        return outcome_of(500, f"{name} failed; see `peerd app logs`")
+                error = failure
+        return outcome_of(*self.public_failure(handler.name, error))
+
+    def public_failure(self, name: str, error: BaseException) -> tuple[int, str]:
+        """Logs it, and returns a status and a text. As in C++, the text of an unexpected exception goes only to the log."""
+        print(f"{name} failed:\n{describe(error, self._folder)}", file=sys.stderr, flush=True)
+        if isinstance(error, ValueError) and _is_deliberate(error):
+            return 400, str(error)
+        if isinstance(error, getattr(sys.modules.get("starlette.exceptions"), "HTTPException", ())) and vars(error)["status_code"] >= 400:
+            return vars(error)["status_code"], str(vars(error)["detail"])
+        return (504, f"{name} has timed out") if isinstance(error, TimedOutError) else (500, f"{name} failed; see `peerd app logs`")

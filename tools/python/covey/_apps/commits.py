@@ -1,6 +1,7 @@
 """Commits the volumes of a function, and tells the script what was lost."""
 
 import contextlib
+import os
 import time
 from collections.abc import Iterable
 from typing import Literal
@@ -26,7 +27,7 @@ def report_losses(losses: Iterable[tuple[Route, Loss]], may_raise: bool = True) 
         if loss.id in route.reported_losses:
             continue
         route.reported_losses.add(loss.id)
-        if may_raise and loss.kind == "failed_commit" and loss.age_s <= time.monotonic() - route.began:
+        if may_raise and loss.kind != "dangling_link" and loss.age_s <= time.monotonic() - route.began:
             failed.append(f"app {route.name}: {loss.cause}")
         else:
             warn(f"app {route.name}: {loss.cause}")
@@ -35,11 +36,14 @@ def report_losses(losses: Iterable[tuple[Route, Loss]], may_raise: bool = True) 
         raise error_for("commit_failed", cause, "see `peerd volume kept`", cause)
 
 
-def report_lost_replica(route: Route) -> None:
-    """No daemon lists what a lost one had not committed."""
-    if route.has_lost_replica and route.writes_volumes:
-        route.has_lost_replica = False
-        warn(f"app {route.name} has lost a replica, so its volumes may lack the files of calls that had returned; spawn commits each call")
+def losses_with_hosts(client: Client, route: Route) -> list[tuple[Route, Loss]]:
+    """A daemon commits for a replica that has died. If the daemon is gone too, so may be the files of calls that had returned."""
+    writers, route.writers = route.writers, set()
+    has_lost_replica, route.has_lost_replica = route.has_lost_replica, False
+    if not has_lost_replica or not writers or writers <= set(client.ask_about_function(route.name, {"verb": "identity"}, asks_all=True)):
+        return []
+    cause = "its machine was lost, so its volumes may lack the files of calls that had returned; spawn commits each call"
+    return [(route, Loss("unconfirmed", cause, os.urandom(8).hex()))]
 
 
 def commit_after_map(route: Route) -> None:
@@ -56,9 +60,9 @@ def commit_called(app: str) -> None:
 
 
 def commit(client: Client, route: Route, op: Literal["app.commit", "app.refresh", "app.reload", "app.update"]) -> None:
-    report_lost_replica(route)
+    lost = losses_with_hosts(client, route)
     try:
         done = client.commit(op, route.name, time.monotonic() - route.began + _EARLIER_S)
     except NotFoundError as error:  # as a call does
         raise error_for("unknown_function", error.cause, error.remedy, kind=CodeMismatchError) from None
-    report_losses((route, each) for each in done.losses)
+    report_losses([*lost, *((route, each) for each in done.losses)])

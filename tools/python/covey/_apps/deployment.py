@@ -9,26 +9,26 @@ import sys
 import tempfile
 import threading
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from .._control import Client, Loss, NotDeployed, Options, Program, warn
 from .._control_errors import Failure, error_for
 from .._exceptions import DeploymentError, Error
-from .._peerd import find_peerd
 from .app_state import running_apps
 from .cluster import Cluster
-from .commits import expire, report_losses, report_lost_replica
+from .commits import expire, losses_with_hosts, report_losses
+from .image import Image
 from .notices import show_notes, warn_once
-from .options import STOP_GRACE_S, TOKEN_SECRET
+from .options import STOP_GRACE_S, TOKEN_SECRET, WEB_PACKAGES
+from .outcomes import await_unfetched
 from .own_daemon import count_gpus
 from .routes import Route, routes
-from .settings import Settings
+from .script_values import Store, Values, compare
 from .sidecar import find_sidecar
-from .sources import RUNTIME, CodeCopies, live_imports, root_of, uses_durable
+from .sources import RUNTIME, CodeCopies, live_imports
 from .storage import KEY_SECRET
-from .stored_calls import report_unfetched
 from .uncommitted import forget_calls
 
 if TYPE_CHECKING:
@@ -36,7 +36,6 @@ if TYPE_CHECKING:
 
 _SERVING_FACTS = ("min_replicas", "max_replicas", "concurrency", "max_instances", "listen", "server", "start_timeout")
 _DRAIN_S = 3600
-_MAX_SPAWN_DEPTH = 100
 
 
 @contextlib.contextmanager
@@ -48,77 +47,107 @@ def _blaming(definition: Definition) -> Iterator[None]:
         raise error_for(why.code, why.cause, why.remedy, f"{definition.place}: {definition.name}: {error}", DeploymentError) from None
 
 
-class _Plan:
-    """The requests for one definition. `folder` gets its code."""
+def _packages_of(definition: Definition) -> tuple[str, ...]:
+    """An image that installs nothing may lack pip, so it gets only what its function cannot start without."""
+    serving, needs = definition.serving, definition.needs
+    if serving.listen is not None and not serving.asgi:
+        return WEB_PACKAGES
+    if serving.server or not needs.image._requirements:
+        return ()
+    has_json_callers = serving.token_secret is not None or any(TOKEN_SECRET in each for each in needs.secrets)
+    return ("uvicorn",) if serving.asgi else ("pydantic",) if has_json_callers else ()
 
-    def __init__(self, definition: Definition, prefix: str, folder: Path) -> None:
+
+def _image_of(definition: Definition) -> Image:
+    """The functions that share an image get the same packages, so that it is built once."""
+    image = definition.needs.image
+    alike = [each for each in definition.app._definitions.values() if each.needs.image._options() == image._options()]
+    packages = sorted({name for each in alike for name in _packages_of(each)})
+    return image.pip_install(*packages) if packages and image._options() else image
+
+
+def _where_all_fit(definition: Definition) -> dict[str, str]:
+    """Returns its labels. The functions that share a folder run on one machine, which must have what each of them needs."""
+    group, where, own = [definition], {}, definition.needs.counts | definition.needs.pairs["resource"]
+    sizes: dict[str, int] = {}
+    for member in group:
+        group += [each for each in member.app._definitions.values() if each not in group and each.needs.shares_folder_with(member.needs)]
+        if member is not definition and member.name == definition.name:
+            continue  # its variant replaces those needs
+        for name, value in member.needs.pairs["where"].items():
+            if where.setdefault(name, value) != value:
+                cause = f"it writes a volume with {member.name}, and no machine has both {name}={where[name]} and {name}={value}"
+                raise error_for("bad_argument", cause, "end the folder with :ro where it is only read, or with :shared")
+        for name, count in (member.needs.counts | member.needs.pairs["resource"]).items():
+            sizes[name] = max(sizes.get(name, 0), count)
+    return where | {f"{name}>": str(count) for name, count in sizes.items() if count > own.get(name, 0)}
+
+
+class _Plan:
+    """The requests for one definition. `folder` gets its code, and `secrets` are those that a run takes from the script."""
+
+    def __init__(self, definition: Definition, prefix: str, folder: Path, secrets: Mapping[str, str], is_here: bool) -> None:
         self.definition, self.name = definition, f"{prefix}.{definition.deployed_name}"
-        self._prefix, self._folder = prefix, folder
+        self._prefix, self.folder, self._secrets = prefix, folder, secrets
         self._is_run = prefix != definition.app.name
         self.has_schedule = definition.serving.schedule is not None and not self._is_run
-        self.settings = Settings(definition.value, str(root_of(definition.module, definition.path)))
-        self.key = ""
-        self.is_isolated = self.shadows_deployment = False
+        self.values = Values(definition, self._is_run, is_here and not definition.needs.image._base, secrets)
+        self.entry, self.is_isolated = "", False
 
     def _start_facts(self) -> dict[str, Any]:
         """Returns what a replica cannot learn by importing the file."""
         needs, serving, policy = self.definition.needs, self.definition.serving, self.definition.policy
         return {
             "name": self.name,
-            "place": self.definition.place,
             "serving": {name: getattr(serving, name) for name in _SERVING_FACTS},
             "policy": {name: getattr(policy, name) for name in ("timeout", "retries", "retry_delay")},
-            "settings": self.settings.digests(self.key),
-            "late_modules": sorted(self.settings.late_modules),
-            "variables": [*needs.pairs["env"], *(each.rpartition("~")[2] for each in needs.secrets)],
+            "values": self.entry,
+            "withheld": [] if self._is_run else list(self.values.environment().withheld),
             "volumes": [each.partition("/")[0].partition("@")[0] for each in needs.volumes.values()],
-            "mounts": list(needs.volumes),
-            "latest_volumes": sorted(needs.latest_volumes()),
+            "followed_volumes": sorted(needs.followed_volumes()),
             "written_volumes": sorted(needs.written_volumes()),
-            "uses_durable": uses_durable(self._folder),
             "is_isolated": self.is_isolated,
-            "shadows_deployment": self.shadows_deployment,
         }
 
-    def _files(self) -> Iterator[str]:
-        yield f"{self._folder}=."
+    def files(self) -> Iterator[tuple[Path, str]]:
         for each in self.definition.needs.files:
             source, inside = self.definition.path.parent / each, os.path.normpath(each)
             if not source.exists():
                 raise Error(f"files: there is no {source}", "bad_argument")
-            yield f"{source}={source.name if inside.startswith(('/', '../')) else inside}"
+            yield source, source.name if inside.startswith(("/", "../")) else inside
 
     def app(self) -> Program:
         definition, serving, needs = self.definition, self.definition.serving, self.definition.needs
         # With a gateway on each daemon, replicas reach each other on loopback, and the daemons encrypt what goes between machines.
-        options = needs.options(is_app=True)
+        options = needs.options(is_app=True) | _image_of(definition)._options()
         options |= {"on": "all", "min": 0 if self._is_run else serving.min_replicas, "max": serving.replicas}
         options |= {"concurrency": definition.slots, "idle": serving.idle_timeout, "ready-limit": serving.start_timeout}
-        options |= {"secret": [*needs.secrets, KEY_SECRET], "drain-timeout": None if serving.asgi else _DRAIN_S, "stop-grace": STOP_GRACE_S}
+        options |= {"secret": [*(each for each in needs.secrets if each not in self._secrets), KEY_SECRET]}
+        options |= {"drain-timeout": None if serving.asgi else _DRAIN_S, "stop-grace": STOP_GRACE_S}
         # The file declares all settings. Only a server of the user's own is kept from the token and from writing to its folder.
         own_secrets = {each.rpartition("~")[2] for each in needs.secrets}
         reads_token = not serving.asgi or (serving.token_secret or TOKEN_SECRET).rpartition("~")[2] in own_secrets
         options |= {"unset": "all", "pass-token": reads_token, "disposable-files": serving.disposable_files or not serving.asgi}
         with _blaming(definition):
-            options["files"] = list(self._files())
+            options["files"] = [f"{source}={inside}" for source, inside in ((self.folder, "."), *self.files())]
+            options["where"] = [f"{name}={value}" for name, value in _where_all_fit(definition).items()]
         if serving.listen is not None and not serving.asgi and serving.replicas > 1:
             options["max-requests"] = definition.slots  # other clients than ours cannot be told to try another replica
         if not self._is_run:
             options |= {"listen": serving.listen, "allow-unauthenticated": serving.allow_unauthenticated}
             options["token-secret"] = serving.token_secret
-        mode, file = "run" if self._is_run else "serve", definition.path.relative_to(root_of(definition.module, definition.path))
-        words = [mode, definition.module, str(file), definition.app.name, definition.name, self._prefix, needs.counts["gpus"]]
-        return self._python_with(options, needs.pairs["env"], [*words, self._start_facts()])
+        words = ["run" if self._is_run else "serve", definition.module, definition.file, definition.app.name, definition.name, self._prefix]
+        return self._python_with(options, needs.pairs["env"], [*words, needs.counts["gpus"], self._start_facts()])
 
     def schedule(self) -> Program:
         """The job only calls the function. It has the image and the labels because they lead to a Python."""
         definition, serving, needs = self.definition, self.definition.serving, self.definition.needs
         token = serving.token_secret or next((each for each in needs.secrets if each.rpartition("~")[2] == TOKEN_SECRET), "")
-        options = needs.image._options() | {"cron": serving.schedule, "zone": serving.zone or None, "where": needs.options(False)["where"]}
-        options |= {"secret": [KEY_SECRET, *filter(None, [token])], "files": f"{self._folder / RUNTIME}={RUNTIME}"}
+        options = _image_of(definition)._options() | {"cron": serving.schedule, "zone": serving.zone or None}
+        options |= {"where": needs.options(False)["where"]}
+        options |= {"secret": [KEY_SECRET, *filter(None, [token])], "files": f"{self.folder / RUNTIME}={RUNTIME}"}
         options["overlap"] = "queue" if serving.period else None  # a job's last call may reach into the next minute
-        peerd_folder = os.path.dirname(find_peerd() or "")
-        return self._python_with(options, {}, ["call", self.name, definition.name, definition.retries, token, peerd_folder, serving.period])
+        return self._python_with(options, {}, ["call", self.name, definition.name, definition.retries, token, serving.period])
 
     def _python_with(self, options: Options, env: dict[str, str], words: Sequence[object]) -> Program:
         env = env if self.definition.needs.image._options() else env | {"COVEY_SIDECAR_PYTHON": sys.executable}
@@ -146,10 +175,8 @@ class _Plan:
             cluster.check("schedule.add", Program(rule, ["sh", "-c", ":"]))
         own_token = [] if serving.token_secret is None or self._is_run else [serving.token_secret]
         for name in needs.secrets + own_token:
-            if cluster.is_own and name in os.environ:
-                cluster.set_secret(name, os.fsencode(os.environ[name]))
-            elif name not in secrets and name.isidentifier():  # only the daemon knows those of other owners
-                advice = f"set the variable {name}" if cluster.is_own else f"use `peerd secret set {name}`"
+            if name not in secrets and name not in self._secrets and name.isidentifier():  # only the daemon knows those of other owners
+                advice = f"set the variable {name}" if self._is_run else f"use `peerd secret set {name}`"
                 raise error_for("bad_argument", f"there is no secret {name}", f"{advice}, or covey.Secret({name!r}).set(...)")
         if cluster.is_own and needs.counts["gpus"] > count_gpus():
             raise Error(f"it has gpus={needs.counts['gpus']}, but this machine has {count_gpus()}, and there is no cluster", "no_gpu")
@@ -170,44 +197,47 @@ def _create_volume(cluster: Cluster, name: str, definitions: Sequence[Definition
         cluster.put_files(name, f"{top}/files")
 
 
-def _shared_volumes(definitions: Sequence[Definition]) -> dict[str, Definition]:
-    """Warns of each volume that one function writes and another has a copy of, and returns those with a reader."""
-    shared = {}
-    for reader in definitions:
-        for name in sorted(reader.needs.latest_volumes() - reader.needs.attached_volumes()):
-            if writers := [each.name for each in definitions if each is not reader and name in each.needs.written_volumes()]:
-                advice = f"after {writers[0]} has written, use {writers[0]}.commit() and then {reader.name}.reload()"
-                warn(f"{reader.place}: a running {reader.name} does not see what {writers[0]} writes to the volume {name}; {advice}")
-                shared[name] = reader
-            elif len(reader.methods) > 1 and reader.serving.replicas > 1 and name in reader.needs.written_volumes():
-                advice = "after one method has written, use its reload() before another reads"
-                warn(f"{reader.place}: a replica of {reader.name} does not see what the others write to the volume {name}; {advice}")
-    return shared
+def _compare_values(plans: Sequence[_Plan], is_run: bool) -> None:
+    groups: dict[str, list[_Plan]] = {}
+    for plan in plans:
+        needs = plan.definition.needs
+        groups.setdefault(repr((plan.folder, needs.files, plan.values.environment(), sorted(needs.volumes))), []).append(plan)
+    for group in groups.values():
+        with _blaming(group[0].definition):
+            differing = list(compare([each.values for each in group], group[0].folder, list(group[0].files()), is_run))
+        for values, titles in differing:
+            with _blaming(values.definition):
+                cause = f"a deployment stores no values, and importing {values.definition.file} does not give the script's {titles}"
+                raise error_for("bad_argument", cause, "set that at the top level of the file, or pass it with env, secrets, files or an argument")
 
 
-def _prepared(cluster: Cluster, prefix: str, definitions: Sequence[Definition], code: CodeCopies, dry_run: bool = False) -> list[_Plan]:
-    """Checks the secrets, copies the code, and creates the volumes that read-only mounts need. It changes no app."""
+def _prepared(
+    cluster: Cluster, prefix: str, definitions: Sequence[Definition], code: CodeCopies, dry_run: bool = False, is_isolated: bool = False
+) -> list[_Plan]:
+    """Checks the secrets and values, copies the code, and creates the volumes that read-only mounts need. It changes no app."""
     if not definitions:
         raise DeploymentError("the app has no functions; add one with @app.function", "bad_argument")
-    secrets = cluster.secrets()
-    plans = []
+    stored, plans, is_run = cluster.secrets(), [], prefix != definitions[0].app.name
     for each in definitions:
         with _blaming(each):
             folder = code.folder_of(each.module, each.path)
-            plans.append(_Plan(each, prefix, folder))
-            plans[-1].check(cluster, secrets)
-            if prefix == each.app.name and not each.needs.image._options():
+            own = {name: os.environ[name] for name in each.needs.secrets if is_run and name in os.environ and (is_isolated or name not in stored)}
+            plans.append(_Plan(each, prefix, folder, own, cluster.is_own))
+            plans[-1].check(cluster, stored)
+            if not is_run and not each.needs.image._options():
                 advice = "move it beside the file, or install it in an image"
                 warn_once(
                     f"{each.path.name} imports {name} from {place}, which is not sent, so an edit there changes the deployed app; {advice}"
                     for name, place in live_imports(folder, each.module, each.path)
                 )
-    shared = _shared_volumes(definitions)
-    new = [name for name in sorted(shared.keys() - cluster.volumes()) if "~" not in name] if shared else []  # another owner's exists
+    _compare_values(plans, is_run)
+    written = {name for each in definitions for name in each.needs.written_volumes()}
+    readers = {name: each for each in definitions for name in each.needs.followed_volumes() & written}
+    new = [name for name in sorted(readers.keys() - cluster.volumes()) if "~" not in name] if readers else []  # another owner's exists
     if new and not dry_run:
         _start(cluster, plans, dry_run=True)
     for name in () if dry_run else new:
-        with _blaming(shared[name]):
+        with _blaming(readers[name]):
             _create_volume(cluster, name, definitions)
         print(f"covey: the volume {name} is new, and starts empty", file=sys.stderr, flush=True)
     return plans
@@ -233,6 +263,11 @@ def _start(client: Client, plans: Sequence[_Plan], **how: bool) -> list[dict[str
     raise error_for(failures[0]["code"], failures[0]["cause"], failures[0]["remedy"], "\n".join(lines), DeploymentError)
 
 
+def _count_spawned(client: Client, app: str) -> int:
+    """Returns the number of its spawned calls that have not ended, as far as the daemons can read them."""
+    return sum(client.ask_about_function(app, {"verb": "pending"}, asks_all=True))
+
+
 class Run:
     """The temporary apps of one `app.run()`, which end with the scope of `client`. Thread-safe."""
 
@@ -243,14 +278,15 @@ class Run:
         self._mutex = threading.Lock()  # guards the client
         self._started: dict[str, tuple[_Plan, Route]] = {}
         self._failures: list[str] = []
+        self._values = Store(cluster, self._prefix)
 
     def start(self, definitions: Sequence[Definition]) -> None:
         cluster, client = self._cluster, self._client
-        plans = _prepared(client, self._prefix, definitions, self._code)
+        plans = _prepared(client, self._prefix, definitions, self._code, is_isolated=self._is_isolated)
         key = client.functions_key()
-        is_deployed = not cluster.is_own and any(each.startswith(f"{self._app}.") for each in client.apps())
         for plan in plans:
-            plan.key, plan.is_isolated, plan.shadows_deployment = key, self._is_isolated, is_deployed
+            with _blaming(plan.definition):
+                plan.entry, plan.is_isolated = self._values.add(plan.name, plan.values), self._is_isolated
         started = _start(client, plans, temporary=True)
         for plan, about in zip(plans, started, strict=True):
             route = routes[plan.name] = Route(plan.name, cluster, about["url"] if cluster.is_own else client.forward(plan.name), key)
@@ -264,10 +300,10 @@ class Run:
             with self._mutex:
                 if definition.deployed_name not in self._started:
                     self.start([definition])
-        plan, route = self._started[definition.deployed_name]
-        if changes := plan.settings.changes():
-            warn_once(f"{definition.place}: {definition.name} {each}" for each in changes)
-        return route
+        return self._started[definition.deployed_name][1]
+
+    def values_for(self, definition: Definition) -> Mapping[str, str]:
+        return self._values.entries_for_call(self.route_of(definition).name)
 
     def routes_of(self, name: str) -> list[Route]:
         """Returns those of a definition and of its variants."""
@@ -280,6 +316,20 @@ class Run:
             raise Error("the script reaches an app's state through a function that is no ASGI app; add one", "bad_argument")
         definition, route = min(able, key=lambda each: (each[0].needs.counts["gpus"], each[0].is_class))
         return route, definition.token()
+
+    def await_spawned_calls(self) -> None:
+        """The outcome of a call names those that it has spawned. Only the daemons know those of web requests."""
+        quiet_rounds, announced = 0, set()
+        while quiet_rounds < 2 and os.getpid() == self._pid:  # a call may end just after it has spawned one of a function that was counted
+            quiet_rounds += 1
+            for plan, route in list(self._started.values()):
+                if (count := _count_spawned(self._cluster, route.name)) and route.name not in announced:
+                    announced.add(route.name)
+                    print(f"covey: waiting for {count} spawned calls of {plan.definition.name}", file=sys.stderr, flush=True)
+                if count or route.unfetched:
+                    self._failures += await_unfetched(route, plan.definition.token())
+                    quiet_rounds = 0
+                    time.sleep(0.05)
 
     def _remove(self, own: Sequence[Route]) -> list[tuple[Route, Loss]]:
         """Raises an Error only if the apps may remain."""
@@ -294,24 +344,22 @@ class Run:
         return [(route, each) for route, some in zip(own, losses, strict=True) for each in some]
 
     def end(self, failure: type[BaseException] | None, error: BaseException | None, _: object) -> None:
-        if os.getpid() != self._pid or not self._started:
+        if os.getpid() != self._pid:
             return
+        if not self._started:
+            return self._values.close()
         has_succeeded = failure is None or (isinstance(error, SystemExit) and not error.code)
         own = [route for _, route in self._started.values()]
-        for _depth in range(_MAX_SPAWN_DEPTH if has_succeeded else 0):  # the outcome of a call names those that it has spawned
-            for plan, route in self._started.values():
-                report_unfetched(route, plan.definition.token())
+        lost = [each for route in own for each in losses_with_hosts(self._cluster, route)]
         for route in own:
-            report_lost_replica(route)
-            if has_succeeded and route.unfetched:
-                warn(f"app {route.name}: a chain of its spawned calls may end unfinished with this run; deploy the app")
             routes.pop(route.name, route).close()
             forget_calls(route.name)  # its removal commits
         try:
-            losses = self._remove(own)
+            losses = lost + self._remove(own)
         except Error as obstacle:
-            losses = []
+            losses = lost
             warn(f"the apps {self._prefix}.* may remain, and their volumes may lack files; use `peerd app remove`. {obstacle}")
+        self._values.close()
         if not has_succeeded or losses:
             warn_once(self._failures)
         report_losses(losses, has_succeeded)
@@ -330,7 +378,13 @@ def running(cluster: Cluster, app: str, definitions: Sequence[Definition], is_is
         run.start(definitions)
         running_apps[app] = run.route_for_state
         stack.callback(lambda: running_apps.pop(app, None))
-        yield run
+        try:
+            yield run
+        except SystemExit as ending:
+            if not ending.code:
+                run.await_spawned_calls()
+            raise
+        run.await_spawned_calls()
 
 
 def _update_schedules(cluster: Cluster, plans: Sequence[_Plan], old_schedules: set[str]) -> None:
@@ -352,6 +406,16 @@ def _update_schedules(cluster: Cluster, plans: Sequence[_Plan], old_schedules: s
         raise error_for(first.code, first.cause, first.remedy, text, DeploymentError)
 
 
+def _remove_functions(cluster: Cluster, names: Sequence[str]) -> None:
+    """Their calls finish first, as those of a replaced build do."""
+    give_up = time.monotonic() + _DRAIN_S
+    for name in names:
+        print(f"covey: removing {name}, which is no longer defined, once its calls have ended", file=sys.stderr, flush=True)
+        while (cluster.function_loads().get(name) or _count_spawned(cluster, name)) and time.monotonic() < give_up:
+            time.sleep(0.2)
+    report_losses((Route(name), each) for name, some in zip(names, cluster.remove_apps(names), strict=True) for each in some)
+
+
 def deploy(cluster: Cluster, app: str, definitions: Sequence[Definition], dry_run: bool = False) -> list[dict[str, Any]]:
     """Returns peerd's description of each app, or for a dry run, of each thing that it would send."""
     with contextlib.closing(CodeCopies()) as code:
@@ -359,17 +423,18 @@ def deploy(cluster: Cluster, app: str, definitions: Sequence[Definition], dry_ru
         if dry_run:
             checked = zip(plans, _start(cluster, plans, dry_run=True), strict=True)
             return [item | {"app": plan.name} for plan, each in checked for item in each["sent"]]
-        old_apps, old_schedules, key = cluster.apps(), cluster.schedules(), cluster.functions_key()
-        for plan in plans:
-            plan.key = key
+        gone = sorted(each for each in cluster.function_loads().keys() - {plan.name for plan in plans} if each.rpartition(".")[0] == app)
+        old_schedules, key = cluster.schedules(), cluster.functions_key()
         failures = show_notes(cluster, app, shows_warnings=False)  # those are about the old builds
         started = _start(cluster, plans)
         warn_once(failures + show_notes(cluster, app))
         for plan in plans:
             with contextlib.closing(Route(plan.name, cluster, key=key)) as route:
                 plan.expire_trial(route)
-        _update_schedules(cluster, plans, old_schedules)
-    for kind, names in (("app", old_apps), ("schedule", old_schedules)):
-        for name in sorted(each for each in names - {plan.name for plan in plans} if each.startswith(f"{app}.")):
-            warn(f"{name} is no longer defined, and stays until `peerd {kind} remove {name}`")
+        for name in old_schedules.intersection(gone):
+            cluster.remove_schedule(name)
+        try:
+            _update_schedules(cluster, plans, old_schedules)
+        finally:
+            _remove_functions(cluster, gone)
     return started

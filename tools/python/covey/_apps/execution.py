@@ -2,6 +2,7 @@
 
 import contextlib
 import inspect
+import os
 import signal
 import threading
 from collections.abc import Callable, Coroutine, Mapping
@@ -71,6 +72,7 @@ class Execution:
     def __init__(self, batch: list[Work], loop: Loop) -> None:
         self.batch, self._loop, self._thread = batch, loop, threading.get_ident()
         self.is_on_main = self._thread == threading.main_thread().ident
+        self.id = os.urandom(8).hex()
         self.is_interrupted = self.is_stuck = False
         self.deadline: float | None = None
         self.lateness = ""  # the error's text, should it pass the deadline
@@ -140,8 +142,6 @@ class Execution:
                 raise TypeError(f"{work.handler.name} must return a list with a result for each item, not a {type(results).__name__}")
             return list(results)
         value = self._call(function, work.args, work.kwargs)
-        if work.adapt is not None:
-            value = self._call(work.adapt, (value,), {})
         if inspect.isgenerator(value):
             value = self._call(self._drain, (work, value), {})
         elif inspect.isasyncgen(value):

@@ -6,24 +6,22 @@ import functools
 import os
 import re
 import threading
-import time
 from collections.abc import AsyncGenerator, AsyncIterable, Callable, Coroutine, Generator, Iterable, Mapping
 from concurrent.futures import Future
 from typing import TYPE_CHECKING, Any, Generic, Literal, ParamSpec, TypeVar, overload
 
 from .._control_errors import error_for
 from .._exceptions import CodeMismatchError, Error, WorkerLostError
-from . import host, mapping, stored_calls
+from . import context, host, mapping, stored_calls
 from .channel import Channel
 from .cluster import is_replica, shared_cluster
-from .commits import commit, commit_after_map, commit_called
-from .freshness import check_copies, note_reload
+from .commits import commit, commit_after_map
 from .loading import main_name
 from .options import POLICY_OPTIONS, REPLICA_OPTIONS, Policy, check_count
 from .outcomes import NAME, SpawnedCall, token_of, value_of
 from .routes import Route, Stopper, can_ask_daemons, listed_apps
 from .targets import Target, _Deployed
-from .uncommitted import commit_calls, forget_calls, note_call
+from .uncommitted import commit_calls, forget_calls
 from .values import dump_json, dump_pickle, sign
 from .work import Overrides
 
@@ -82,10 +80,17 @@ class Function(Generic[P, R]):
         result._parameters, result._local = copy.deepcopy((args, kwargs)), None
         return result
 
-    def _encode(self, route: Route, args: tuple[Any, ...], kwargs: dict[str, Any]) -> dict[str, Any]:
+    def _context(self, waits: bool = True) -> Overrides:
+        """Belongs on the caller's thread. It also starts a variant."""
+        overrides = Overrides(self._overrides)
+        if found := context.for_call(self._target.route().name, self._target.values(), waits):
+            overrides.context = found
+        return overrides
+
+    def _encode(self, route: Route, args: tuple[Any, ...], kwargs: dict[str, Any], overrides: Overrides) -> dict[str, Any]:
         key = route.key() if self._target.is_python else None
         if key or (self._target.is_python and self._target.token()):
-            more = (Overrides(self._overrides), self._parameters) if self._overrides or self._parameters else ()
+            more = (overrides, self._parameters) if overrides or overrides.context or self._parameters else ()
             text, main = dump_pickle((args, kwargs, *more), f"the arguments of {self._name}"), main_name()
             signature = sign(key, "call", route.name, self._name, main, text) if key else None
             return {"function": self._name, "main": main, "pickle": text, "signature": signature}
@@ -96,14 +101,10 @@ class Function(Generic[P, R]):
         return {"function": self._name, "arguments": args}
 
     def _send(self, route: Route, token: str, body: bytes, stopper: Stopper | None, items: Channel | None = None) -> Any:
-        retries, sent_at = (self._overrides.get("retries", self._target.retries), time.time())
+        retries = self._overrides.get("retries", self._target.retries)
         while True:
             try:
-                outcome = route.request("POST", "/call" if items is None else "/stream", token, body, stopper)
-                if isinstance(outcome, dict):
-                    check_copies(outcome, sent_at)
-                    note_call(outcome, commit_called)
-                return outcome
+                return route.request("POST", "/call" if items is None else "/stream", token, body, stopper)
             except WorkerLostError:
                 route.has_lost_replica = True
                 if retries == 0 or (items is not None and items.has_had_items):
@@ -111,26 +112,26 @@ class Function(Generic[P, R]):
                 retries -= 1
                 route.request("GET", "/hold?load=false", token, None, stopper)  # waits for a gateway and a replica
 
-    def _call(self, args: tuple[Any, ...], kwargs: dict[str, Any], stopper: Stopper | None) -> R:
+    def _call(self, args: tuple[Any, ...], kwargs: dict[str, Any], overrides: Overrides, stopper: Stopper | None) -> R:
         route, token = self._target.route(), self._target.token()
-        value: R = value_of(route, self._send(route, token, dump_json(self._encode(route, args, kwargs)), stopper), token)
+        value: R = value_of(route, self._send(route, token, dump_json(self._encode(route, args, kwargs, overrides)), stopper), token)
         return value
 
     def call(self, /, *args: P.args, **kwargs: P.kwargs) -> R:
         """Runs it in a replica, and returns its result, which for a generator is a list. Ctrl-C cancels the call."""
-        return self._call(args, kwargs, None)
+        return self._call(args, kwargs, self._context(), None)
 
     async def call_async(self, /, *args: P.args, **kwargs: P.kwargs) -> R:
         """The same for asyncio. Cancelling the task cancels the call."""
         import asyncio
 
-        stopper = Stopper()
+        stopper, overrides = Stopper(), self._context()
         future: Future[R] = Future()
         future.set_running_or_notify_cancel()
 
         def run() -> None:
             try:
-                future.set_result(self._call(args, kwargs, stopper))
+                future.set_result(self._call(args, kwargs, overrides, stopper))
             except StopIteration as error:  # asyncio refuses it
                 future.set_exception(RuntimeError(f"{self._name} has raised {error!r}"))
             except BaseException as error:  # noqa: BLE001
@@ -144,7 +145,7 @@ class Function(Generic[P, R]):
 
     def _source(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> mapping.Source:
         route, token = self._target.route(), self._target.token()
-        body = dump_json(self._encode(route, args, kwargs))
+        body = dump_json(self._encode(route, args, kwargs, self._context()))
 
         def fill(items: Channel, stopper: Stopper) -> None:
             stopper.on_item = lambda item: items.put(value_of(route, item, token), len(item["pickle"]))
@@ -163,13 +164,13 @@ class Function(Generic[P, R]):
         return mapping.stream_async(self._source(args, kwargs))
 
     def _mapper(self, kwargs: Mapping[str, Any] | None, ordered: bool, returns_exceptions: bool, progress: bool) -> mapping.Mapper:
-        token, common = self._target.token(), dict(kwargs or {})
+        token, common, overrides = self._target.token(), dict(kwargs or {}), self._context()
         then = {"then": "flush" if self._target.route().has_cluster() else "commit"}  # only a login can commit all replicas at the end
 
         def prepare(args: tuple[Any, ...]) -> Callable[[Stopper], mapping.Ended]:
             route = self._target.route()
             try:
-                request = self._encode(route, args, common)
+                request = self._encode(route, args, common, overrides)
                 return functools.partial(call, route, dump_json(request | then if self._target.is_python else request))
             except Exception as error:  # noqa: BLE001
                 refused = mapping.Ended(None, error, is_fatal=isinstance(error, Error))
@@ -290,12 +291,10 @@ class Function(Generic[P, R]):
     def spawn(self, /, *args: P.args, **kwargs: P.kwargs) -> SpawnedCall[R]:
         """Stores a call and returns. It outlives this process, and runs again if its replica is lost, up to four times in all."""
         route, token = self._target.route(), self._target.token()
-        call, sent_at = self._encode(route, args, kwargs), time.time()
+        call = self._encode(route, args, kwargs, self._context(waits=False))
         handle = stored_calls.spawn(route, token, call, dump_json(call))
         stored_calls.remember(route, handle)
-        spawned: SpawnedCall[R] = SpawnedCall(f"{route.name}/{handle}", token=token)
-        spawned._sent_at = sent_at
-        return spawned
+        return SpawnedCall(f"{route.name}/{handle}", token=token)
 
     def commit(self, *, restart: bool = True) -> None:
         """Returns when its volumes have all that its calls have written, or raises `covey.CommitError`.
@@ -303,7 +302,7 @@ class Function(Generic[P, R]):
         Inside the function itself, it is `Volume.commit`. Another function cannot use it.
 
         Args:
-            restart: A replica ends as in `reload` if it runs calls, has a file open for writing, or lacks what others have committed.
+            restart: A replica finishes its calls and ends if it runs any, has a file open for writing, or lacks what others have committed.
                 Otherwise all go on, and what they have not yet flushed is left for a later commit.
         """
         self._commit("commit", "app.refresh" if restart else "app.commit")
@@ -325,10 +324,7 @@ class Function(Generic[P, R]):
                 forget_calls(route.name)
             commit_calls()  # such as those that its calls have made
             for route in own:
-                began = time.time()
                 commit(route.cluster(f"{verb} the volumes of {self._name}"), route, op)
-                if verb == "reload":
-                    note_reload(route.name, began)
         elif self._target.route().name in (os.environ["COVEY_APP"], host.this.function):
             host.order_volumes(verb)
         else:

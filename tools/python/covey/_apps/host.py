@@ -27,13 +27,15 @@ class Replica:
     log: int = 2  # a descriptor that leads only to the log
     folder: str = ""  # of the app's own files
     function: str = ""  # its app of peerd, unless a call has overridden its options
+    app: str = ""  # its app of peerd
+    capacity: int = 0  # the calls or batches that all replicas of that can run at a time
     run_prefix: str = ""  # what the names of its run's apps start with; empty in a deployment
     volumes: set[str] | None = None
-    latest_volumes: list[str] = dataclasses.field(default_factory=list)  # those without a fixed version
+    followed_volumes: set[str] = dataclasses.field(default_factory=set)  # those with `:ro` and without a version
     loaded_at: float = dataclasses.field(default_factory=time.time)  # when it has got their files
     written_volumes: list[str] = dataclasses.field(default_factory=list)
+    secrets: list[bytes] = dataclasses.field(default_factory=list)  # those of its run, which its daemon does not know
     is_isolated: bool = False  # its run has its own durable state
-    shadows_deployment: bool = False  # it belongs to a run of an app that is also deployed
     committed_at: float = 0
 
 
@@ -45,6 +47,10 @@ _committing = threading.Lock()
 
 def has_host() -> bool:
     return _SOCKET in os.environ
+
+
+def daemon_identity() -> str:
+    return os.environ.get(_SOCKET, "").partition(" ")[0]
 
 
 def ask(request: Mapping[str, str], code: str = "unreachable", timeout: int = _ANSWER_S) -> Any:
@@ -69,9 +75,15 @@ def ask(request: Mapping[str, str], code: str = "unreachable", timeout: int = _A
     return answer["result"]
 
 
+def masked(output: bytes) -> bytes:
+    for each in this.secrets:
+        output = output.replace(each, b"***")
+    return output
+
+
 def log(text: str) -> None:
     with contextlib.suppress(OSError):
-        os.write(this.log, f"{text}\n".encode(errors="replace"))
+        os.write(this.log, masked(f"{text}\n".encode(errors="replace")))
 
 
 def tell_script(text: str, is_failure: bool = False) -> None:
@@ -81,13 +93,6 @@ def tell_script(text: str, is_failure: bool = False) -> None:
         ask({"verb": "note", "kind": "failure" if is_failure else "warning", "text": text})
     except Error:
         _warnings.append((float("inf"), text))
-
-
-def tell_everyone(text: str) -> None:
-    """The same, but only once, and all later outcomes have it too."""
-    if (float("inf"), text) not in list(_warnings):
-        _warnings.append((float("inf"), text))
-        tell_script(text)
 
 
 def warnings_since(began: float) -> list[str]:

@@ -80,8 +80,7 @@ class _Batcher(Protocol):
 def batched(*, max_size: int = 32, max_wait: float = 0.01) -> _Batcher:
     """Like `covey.method`, for a method that takes a list of items and returns a list of their results. Each caller passes one item.
 
-    If a batch raises an exception, each of its items runs again alone, so that one bad item fails no other. Below `@app.function`,
-    it batches a plain function.
+    If a batch raises an exception, all its items fail with it. Below `@app.function`, it batches a plain function.
 
     Args:
         max_size: The largest batch.

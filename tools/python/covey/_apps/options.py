@@ -14,6 +14,7 @@ from .periods import cron_for
 from .storage import Secret, Volume
 
 TOKEN_SECRET = "COVEY_HTTP_TOKEN"
+WEB_PACKAGES = ("fastapi>=0.115", "pydantic>=2", "uvicorn>=0.30", "httptools")  # the wheel's extra `web`
 STOP_GRACE_S = 30
 _MAX_RETRY_DELAY_S = 60
 _YEAR_S = 31_536_000
@@ -86,9 +87,17 @@ class Needs:
     def written_volumes(self) -> set[str]:
         return {each.partition("/")[0].partition("@")[0] for path, each in self.volumes.items() if not path.endswith(":ro")}
 
-    def attached_volumes(self) -> set[str]:
-        """Returns those of which all writers use one folder."""
-        return {each.partition("/")[0].partition("@")[0] for path, each in self.volumes.items() if not path.endswith((":ro", ":shared"))}
+    def followed_volumes(self) -> set[str]:
+        """Returns those that it only reads, without a fixed version."""
+        return self.latest_volumes() & {each.partition("/")[0].partition("@")[0] for path, each in self.volumes.items() if path.endswith(":ro")}
+
+    def shares_folder_with(self, other: "Needs") -> bool:
+        """Returns whether both write one folder, which is on one machine."""
+        mine, theirs = (
+            [f"{os.path.normpath(source.replace('@latest', ''))}/" for path, source in each.volumes.items() if not path.endswith((":ro", ":shared"))]
+            for each in (self, other)
+        )
+        return any(first.startswith(second) or second.startswith(first) for first in mine for second in theirs)
 
     def options(self, is_app: bool) -> Options:
         """Returns all but that for the files."""

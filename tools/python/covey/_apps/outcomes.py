@@ -10,7 +10,7 @@ from .._exceptions import CppError, Error, TimedOutError, WorkerLostError
 from .._running import unpickle_exception
 from . import stored_calls
 from .commits import commit_called
-from .freshness import check_copies
+from .context import check_wait
 from .notices import warn_once
 from .routes import Route, print_output, route_to, token_in
 from .uncommitted import note_call
@@ -40,7 +40,9 @@ def value_of(route: Route, outcome: Any, token: str) -> Any:
             warn_once(outcome["warnings"])
         if "writes" in outcome:
             route.writes_volumes = True
+            route.writers.update(filter(lambda each: isinstance(each, str), [outcome["writes"]]))
         stored_calls.take_over(outcome)
+        note_call(outcome, commit_called)
         if status == 200:
             try:
                 return load_pickle(outcome["pickle"])
@@ -59,6 +61,17 @@ def value_of(route: Route, outcome: Any, token: str) -> Any:
     raise (Error if outcome.get("language") == "python" else CppError)(f"app {route.name}: {value}")
 
 
+def await_unfetched(route: Route, token: str) -> list[str]:
+    """At the end of a run: waits for the spawned calls that nobody has waited for, prints their output, and returns their failures."""
+    failures = []
+    for handle in list(route.unfetched or ()):
+        outcome = SpawnedCall[Any](f"{route.name}/{handle}", token=token)._outcome(None)
+        stored_calls.take_over(outcome)
+        if outcome["status"] not in (200, CANCELLED):
+            failures.append(outcome.get("traceback", outcome["value"]))
+    return [f"app {route.name}: {len(failures)} of its spawned calls have failed, one with:\n{failures[0]}"] if failures else []
+
+
 class SpawnedCall(Generic[R]):
     """A stored call, which runs at least once and has one outcome, once its files are committed. That is kept for seven days.
 
@@ -75,7 +88,6 @@ class SpawnedCall(Generic[R]):
         self.id, self._token = id, token_of(token)
         self._app, _, self._handle = id.partition("/")
         self._path = f"/calls/{self._handle}"
-        self._sent_at = 0.0  # known only to the process that has spawned it
 
     def __repr__(self) -> str:
         return f"covey.SpawnedCall({self.id!r})"
@@ -92,6 +104,10 @@ class SpawnedCall(Generic[R]):
 
     def result(self, timeout: float | None = None) -> R:
         """Waits for its result, or raises its exception. Raises TimeoutError after `timeout` seconds, and the call goes on."""
+        value: R = value_of(route_to(self._app), self._outcome(timeout), self._token)
+        return value
+
+    def _outcome(self, timeout: float | None) -> Any:
         route, pause = route_to(self._app), 0.01
         give_up = time.monotonic() + (float("inf") if timeout is None else timeout)
         is_known, outcome = stored_calls.find_outcome(route, self._handle)
@@ -100,6 +116,8 @@ class SpawnedCall(Generic[R]):
             if self._ask_if_done(route, max(give_up - time.monotonic(), stored_calls.PATIENCE_S) if has_limit else None):
                 outcome = route.request("GET", self._path, self._token)
                 break
+            if timeout is None:
+                check_wait(self._app)
             if (left := give_up - time.monotonic()) <= 0:
                 raise TimeoutError(f"the call {self.id} has not ended within {timeout} s")
             time.sleep(min(pause, left))
@@ -108,11 +126,7 @@ class SpawnedCall(Generic[R]):
             route.unfetched.discard(self._handle)
             for line in outcome.get("output", "").splitlines():
                 print_output(*json.loads(line))
-        if isinstance(outcome, dict):
-            check_copies(outcome, self._sent_at)
-            note_call(outcome, commit_called)
-        value: R = value_of(route, outcome, self._token)
-        return value
+        return outcome
 
     def cancel(self) -> None:
         """Cancels it unless it has ended. `result` then raises `concurrent.futures.CancelledError`."""

@@ -11,6 +11,8 @@ import select
 import sys
 import threading
 
+from .host import masked
+
 _F_SETPIPE_SZ = 1031  # conda's Python may lack the name
 _PIPE_BYTES = 1 << 20  # native code that holds the GIL can write this much
 _MAX_BYTES = 16 << 20
@@ -58,6 +60,7 @@ class Output:
                     self._lines.append(json.dumps([number, decoder.decode(data)]).encode() + b"\n")
                     if self._size >= _MAX_BYTES:
                         self._lines.append(b'[2, "\\ncovey: warning: output is left out here, because there is too much\\n"]\n')
+                data = masked(data)
                 with contextlib.suppress(OSError):
                     while data:
                         data = data[os.write(log, data) :]

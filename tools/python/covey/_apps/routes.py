@@ -108,6 +108,7 @@ class Route:
         self.is_waking = False  # a daemon has stored its latest spawned call
         self.unfetched: set[str] | None = None  # in a run, the handles of spawned calls whose end nobody has seen
         self.has_lost_replica = self.writes_volumes = False
+        self.writers: set[str] = set()  # the daemons on which its calls have written since the last commit
         self._cluster, self._address = cluster, address
         self._key, self._has_key = key, key is not None
         self._mutex = threading.Lock()

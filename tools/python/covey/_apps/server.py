@@ -1,4 +1,4 @@
-"""A replica's routes: those of docs/how-to/app-calls.md, and its web endpoints."""
+"""A replica's routes: those of docs/how-to/app-calls.md."""
 
 import array
 import contextlib
@@ -17,18 +17,18 @@ from collections.abc import Callable
 from typing import Any
 
 from . import app_state, host, stored_calls
-from .calls import Calls, Refusal
+from .calls import Calls, Refusal, check_ended
 from .channel import Channel
-from .freshness import describe_copies
 from .output import Output
 from .routes import is_readable, token_in
 from .spawned import SpawnedCalls
 from .storage import KEY_SECRET
+from .uncommitted import describe_writes
 from .values import MAX_BODY_BYTES, dump_pickle, is_same_secret, sign
-from .web import Head, prepare_web
 from .work import Work
 from .workers import Workers
 
+TOO_LARGE = "the request must not exceed 64 MiB; pass large data through a volume"
 _POLL_S = 0.05
 _HOLD_S = 1
 _DRAIN_S = 3600
@@ -50,7 +50,6 @@ class Service:
     has_siblings: bool
     is_run: bool
     follows_volumes: bool  # each firing of its schedule needs their latest version
-    retries: bool  # it repeats calls after exceptions
     key: str = dataclasses.field(default_factory=lambda: os.environ[KEY_SECRET])
     token: str = dataclasses.field(default_factory=token_in)
 
@@ -59,75 +58,42 @@ def _refuse_constant(name: str) -> None:
     raise ValueError(f"{name} is not a number")
 
 
-class _Request(http.server.BaseHTTPRequestHandler):
-    protocol_version = "HTTP/1.1"
-    disable_nagle_algorithm = True
+class Request:
+    """One request for these routes. Its subclasses carry it."""
+
     server: "Server"
-    _text = b""  # the body of the request in progress
+    command: str
+    path: str
+    headers: Any
 
-    def log_message(self, format: str, *args: Any) -> None:
-        pass
+    def has_left(self) -> bool:
+        raise NotImplementedError
 
-    def _send(self, status: int, value: Any) -> None:
-        body = json.dumps(value).encode()
-        self.close_connection |= status != 200 or self.server.is_retiring  # a refused request's body may be unread
-        reason = self.responses[status][0] if status in self.responses else "Refused"
-        head = f"HTTP/1.1 {status} {reason}\r\nContent-Type: application/json\r\nContent-Length: {len(body)}\r\n"
-        head += "Connection: close\r\n\r\n" if self.close_connection else "\r\n"
-        self.wfile.write(head.encode() + (b"" if self.command == "HEAD" else body))
+    def send_json(self, status: int, value: Any) -> None:
+        raise NotImplementedError
 
-    def _has_left(self) -> bool:
-        try:
-            return is_readable(self.connection) and not self.connection.recv(1, socket.MSG_PEEK)
-        except OSError:
-            return True
+    def send_lines(self, data: bytes, is_last: bool) -> None:
+        """Sends a part of an answer with status 200 that has lines of JSON."""
+        raise NotImplementedError
 
-    def _read_body(self) -> bytes:
-        too_large = "the request must not exceed 64 MiB; pass large data through a volume"
-        if "Transfer-Encoding" not in self.headers:
-            length = self.headers.get("Content-Length", "0")
-            if not (length.isascii() and length.isdigit()) or len(length) > 18 or int(length) > MAX_BODY_BYTES:
-                raise Refusal(413, too_large)
-            return self.rfile.read(int(length))
-        if self.headers["Transfer-Encoding"].lower() != "chunked" or "Content-Length" in self.headers:
-            raise Refusal(411, "the request needs either a Content-Length or chunks")
-        body = bytearray()
-        while head := re.fullmatch(rb"([0-9a-fA-F]{1,16})(;[^\r\n]*)?\r\n", self.rfile.readline(1000)):
-            if len(body) + (size := int(head[1], 16)) > MAX_BODY_BYTES:
-                raise Refusal(413, too_large)
-            body += self.rfile.read(size)
-            if self.rfile.read(2) != b"\r\n":
-                break
-            if size == 0:
-                return bytes(body)
-        raise Refusal(400, "the chunks of the body are malformed, or have trailers")
-
-    def _read_json(self) -> Any:
-        try:
-            self._text = self._read_body()
-            return json.loads(self._text or b"{}", parse_constant=_refuse_constant)
-        except (ValueError, RecursionError) as error:
-            raise Refusal(400, f"the body is not JSON: {error}") from None
-
-    def _answer(self) -> None:
+    def answer(self, read_body: Callable[[], bytes]) -> None:
         service = self.server.service
         path, _, query = self.path.partition("?")
         try:
-            body = self._read_json()
+            try:
+                body = json.loads(read_body() or b"{}", parse_constant=_refuse_constant)
+            except (ValueError, RecursionError) as error:
+                raise Refusal(400, f"the body is not JSON: {error}") from None
             if path.startswith((f"/covey/{service.app}/", f"/covey/{service.app.partition('.')[0]}/")):
                 self._answer_caller(path.split("/")[3:], query, body)
             elif path == "/v2/health/ready":
-                self._send(200, {"ready": True})
+                self.send_json(200, {"ready": True})
             else:
-                self._answer_web(path, query, body)
+                raise Refusal(404, f"there is no such route; the app has: {' '.join(service.paths.values()) or 'none for the web'}")
         except Refusal as refusal:
             if refusal.status not in (423, 429) and "X-Forwarded-For" in self.headers:  # the others are part of normal operation
                 host.log(f"{self.command} {path!r:.200} was refused with status {refusal.status}: {str(refusal)!r:.1000}")
-            self._send(refusal.status, {"error": str(refusal)})
-        finally:
-            self._text = b""
-
-    do_GET = do_HEAD = do_POST = do_PUT = do_DELETE = _answer
+            self.send_json(refusal.status, {"error": str(refusal)})
 
     def _answer_caller(self, parts: list[str], query: str, body: Any) -> None:
         service = self.server.service
@@ -148,36 +114,36 @@ class _Request(http.server.BaseHTTPRequestHandler):
                 text = str(body.get("request")) if isinstance(body, dict) else ""
                 if not text or not is_same_secret(body.get("signature"), sign(service.key, "state", service.app, text)):
                     raise Refusal(403, "only the owner may use the app's queues and dictionaries")
-                self._send(200, app_state.answer_script(service.key, json.loads(text)))
+                self.send_json(200, app_state.answer_script(service.key, json.loads(text)))
             case "PUT", ["expire"]:
                 if not isinstance(body, dict) or not is_same_secret(body.get("signature"), sign(service.key, "expire", service.app)):
                     raise Refusal(403, "only the owner may end a replica")
                 self.server.is_expired = True
-                self._send(200, None)
+                self.send_json(200, None)
             case "GET", ["about"]:
-                self._send(200, {"capacity": service.capacity, "paths": service.paths})
+                self.send_json(200, {"capacity": service.capacity, "paths": service.paths})
             case "GET", ["hold"]:
                 time.sleep(_HOLD_S if query == "load=true" else 0)
-                self._send(200, None)
+                self.send_json(200, None)
             case "GET", ["drain"]:
                 if "X-Forwarded-For" in self.headers:
                     raise Refusal(403, "only the replica's daemon may drain it")
-                self._send(200, service.spawned.request("drain"))
+                self.send_json(200, service.spawned.request("drain"))
             case "PUT", ["spawn", key]:
-                self._send(200, service.spawned.add(key, self._admitted(body)))
+                self.send_json(200, service.spawned.add(key, self._admitted(body)))
             case "GET", ["calls", handle]:
                 outcome = service.spawned.wait(handle)
-                self._send(200, outcome and self._signed(outcome))
+                self.send_json(200, outcome and self._signed(outcome))
             case "GET", ["calls", handle, "done"]:
-                self._send(200, service.spawned.request("done", handle))
+                self.send_json(200, service.spawned.request("done", handle))
             case "DELETE", ["calls", handle]:
-                self._send(200, service.spawned.request("cancel", handle))
+                self.send_json(200, service.spawned.request("cancel", handle))
             case _:
                 raise Refusal(404, "there is no such route")
 
     def _has_token(self) -> bool:
         token = self.server.service.token
-        return bool(token) and is_same_secret(self.headers["Authorization"], f"Bearer {token}")
+        return bool(token) and is_same_secret(self.headers.get("Authorization"), f"Bearer {token}")
 
     def _checked(self, body: Any) -> dict[str, Any]:
         """Returns the call in a body. Loading a pickle runs code, so it needs the owner's signature or the app's token."""
@@ -185,7 +151,9 @@ class _Request(http.server.BaseHTTPRequestHandler):
         if not isinstance(body, dict):
             raise Refusal(400, 'the body must be an object with "function" and "arguments"')
         if "pickle" not in body:
-            return {"function": body.get("function"), "arguments": body.get("arguments"), "text": self._text}
+            if not service.paths and not self._has_token():
+                raise Refusal(401, "a call needs the owner's login; for other callers, deploy the function with token_secret or listen")
+            return {"function": body.get("function"), "arguments": body.get("arguments")}
         call = {name: str(body.get(name, "")) for name in ("function", "main", "pickle")}
         if not self._has_token() and not is_same_secret(body.get("signature"), sign(service.key, "call", service.app, *call.values())):
             raise Refusal(403, "pickles are accepted only with the owner's login or the app's token; others send JSON")
@@ -228,12 +196,13 @@ class _Request(http.server.BaseHTTPRequestHandler):
         self._run_call(prepare, True, "commit")
 
     def _run_stream(self, call: dict[str, Any]) -> None:
-        service = self.server.service
+        service, began = self.server.service, time.monotonic()
         if "pickle" not in call:
             raise Refusal(403, "a stream has pickles, which need the owner's login or the app's token")
 
         def encode_item(item: Any) -> bytes:
-            return json.dumps([0, self._signed({"status": 200, "pickle": dump_pickle(item, "an item")})]).encode() + b"\n"
+            outcome = {"status": 200, "pickle": dump_pickle(item, "an item")} | describe_writes(began)
+            return json.dumps([0, self._signed(outcome)]).encode() + b"\n"
 
         self._run_call(lambda: dataclasses.replace(service.calls.prepare(call), items=Channel(), encode_item=encode_item), service.is_run)
 
@@ -243,14 +212,13 @@ class _Request(http.server.BaseHTTPRequestHandler):
         output = service.output if sends_output else None
         is_streaming = False
 
-        def send_chunk(data: bytes, end: bytes = b"") -> None:
+        def send_chunk(data: bytes) -> None:
             nonlocal is_streaming
-            head = b"" if is_streaming else b"HTTP/1.1 200 OK\r\nContent-Type: application/x-ndjson\r\nTransfer-Encoding: chunked\r\n\r\n"
             is_streaming = True
-            self.wfile.write(b"%b%x\r\n%b\r\n%b" % (head, len(data), data, end))
+            self.send_lines(data, False)
 
         def poll(work: Work, is_first: bool) -> None:
-            if self._has_left():
+            if self.has_left():
                 raise ConnectionAbortedError
             # The gateway may have a free replica by now. Waiting here first lets the call count as load.
             is_late = time.monotonic() - work.arrived > _HOLD_S + work.handler.max_wait
@@ -264,68 +232,59 @@ class _Request(http.server.BaseHTTPRequestHandler):
             raise ConnectionAbortedError
         if then in ("commit", "flush") and work.outcome is not None:
             service.calls.commit(work, only_flushes=then == "flush")
-        outcome = self._signed(_outcome_of(work))
+        outcome = self._signed(check_ended(work))
         if "pickle" in outcome and (warnings := host.warnings_since(began)):
             outcome["warnings"] = warnings
-        if "pickle" in outcome and host.this.written_volumes:
-            outcome["writes"] = True
         if "pickle" in outcome:
-            outcome |= stored_calls.hand_over() | describe_copies(service.app, began)
-        text = output.take() if output is not None and not self._has_left() else b""
+            outcome |= stored_calls.hand_over() | describe_writes(began)
+        text = output.take() if output is not None and not self.has_left() else b""
         if is_streaming or text:
-            send_chunk(text + json.dumps(outcome).encode() + b"\n", b"0\r\n\r\n")
+            self.send_lines(text + json.dumps(outcome).encode() + b"\n", True)
         else:
-            self._send(200, outcome)
-
-    def _answer_web(self, path: str, query: str, body: Any) -> None:
-        service = self.server.service
-        name = next((name for name, each in service.paths.items() if each == path), None)
-        if name is None:
-            raise Refusal(404, f"there is no such route; the app has: {' '.join(service.paths.values()) or 'none for the web'}")
-        handler = service.calls.find(name)
-        if self.command != "POST" and (self.command not in ("GET", "HEAD") or handler.max_size):
-            raise Refusal(405, "use POST" if handler.max_size else "use GET or POST")
-        has_head = has_chunks = False
-
-        def prepare() -> Work:
-            own = copy.deepcopy(body) if service.retries or handler.max_size else body
-            return prepare_web(service.calls, handler, query, own, self._text)
-
-        def poll(work: Work, _: bool) -> None:
-            if self._has_left() and (has_head or service.workers.withdraw(work)):
-                raise ConnectionAbortedError
-
-        def send(parts: list[Any]) -> None:
-            nonlocal has_head, has_chunks
-            for each in parts:
-                if isinstance(each, Head):
-                    has_head, has_chunks = True, self.command != "HEAD" and each.status not in (204, 304)
-                    self.close_connection |= not has_chunks
-                    framing = b"Transfer-Encoding: chunked" if has_chunks else b"Connection: close"
-                    reason = self.responses.get(each.status, ("Other",))[0].encode()
-                    self.wfile.write(b"HTTP/1.1 %d %b\r\n%b%b\r\n\r\n" % (each.status, reason, each.lines, framing))
-                elif not has_chunks:
-                    raise ConnectionAbortedError
-                elif each:
-                    self.wfile.write(b"%x\r\n%b\r\n" % (len(each), each))
-
-        outcome = _outcome_of(service.calls.run(prepare, poll, send))
-        if not has_head and outcome["status"] == 200 and "is_stream" in outcome:
-            send([Head(200, b"")])
-        if not has_head:
-            self._send(outcome["status"], outcome["value"] if outcome["status"] == 200 else {"error": outcome["value"]})
-        elif outcome["status"] != 200:
-            raise ConnectionAbortedError  # so that the client sees that the body is incomplete
-        elif has_chunks:
-            self.wfile.write(b"0\r\n\r\n")
+            self.send_json(200, outcome)
 
 
-def _outcome_of(work: Work) -> dict[str, Any]:
-    if work.is_refused:
-        raise Refusal(429, "the replica is ending; repeat the call")
-    if work.outcome is None:  # the replica is stopping
-        raise ConnectionAbortedError
-    return work.outcome
+class _Direct(Request, http.server.BaseHTTPRequestHandler):  # type: ignore[misc]
+    """A replica without a web endpoint needs only the standard library."""
+
+    protocol_version = "HTTP/1.1"
+    disable_nagle_algorithm = True
+    _is_streaming = False
+
+    def log_message(self, format: str, *args: Any) -> None:
+        pass
+
+    def has_left(self) -> bool:
+        try:
+            return is_readable(self.connection) and not self.connection.recv(1, socket.MSG_PEEK)
+        except OSError:
+            return True
+
+    def send_json(self, status: int, value: Any) -> None:
+        body = json.dumps(value).encode()
+        self.close_connection |= status != 200 or self.server.is_retiring  # a refused request's body may be unread
+        reason = self.responses[status][0] if status in self.responses else "Refused"
+        head = f"HTTP/1.1 {status} {reason}\r\nContent-Type: application/json\r\nContent-Length: {len(body)}\r\n"
+        head += "Connection: close\r\n\r\n" if self.close_connection else "\r\n"
+        self.wfile.write(head.encode() + (b"" if self.command == "HEAD" else body))
+
+    def send_lines(self, data: bytes, is_last: bool) -> None:
+        head = b"" if self._is_streaming else b"HTTP/1.1 200 OK\r\nContent-Type: application/x-ndjson\r\nTransfer-Encoding: chunked\r\n\r\n"
+        self._is_streaming = not is_last
+        self.wfile.write(b"%b%x\r\n%b\r\n%b" % (head, len(data), data, b"0\r\n\r\n" if is_last else b""))
+
+    def _read_body(self) -> bytes:
+        if "Transfer-Encoding" in self.headers:
+            raise Refusal(411, "the request needs a Content-Length")
+        length = self.headers.get("Content-Length", "0")
+        if not (length.isascii() and length.isdigit()) or len(length) > 18 or int(length) > MAX_BODY_BYTES:
+            raise Refusal(413, TOO_LARGE)
+        return self.rfile.read(int(length))
+
+    def _answer(self) -> None:
+        self.answer(self._read_body)
+
+    do_GET = do_HEAD = do_POST = do_PUT = do_DELETE = _answer
 
 
 class Server(socketserver.ThreadingTCPServer):
@@ -335,11 +294,11 @@ class Server(socketserver.ThreadingTCPServer):
     request_queue_size = 4096
 
     def __init__(self, port: int, service: Service) -> None:
-        super().__init__(("127.0.0.1", port), _Request)
+        super().__init__(("127.0.0.1", port), _Direct)
         self.service = service
         self.is_expired = self.is_retiring = False
         self._alarm, self._ring = os.pipe()
-        self._open: set[Any] = set()
+        self.connections: set[Any] = set()
 
     def retire(self) -> None:
         """Ends the replica once its requests and spawned calls have ended. Gateways keep new requests for its successor."""
@@ -355,7 +314,7 @@ class Server(socketserver.ThreadingTCPServer):
             self.handle_request()
         self._stop_listening()
         give_up = time.monotonic() + _DRAIN_S
-        while (self._has_spawned_calls() or self._open) and time.monotonic() < give_up:
+        while (self._has_spawned_calls() or self.connections) and time.monotonic() < give_up:
             time.sleep(_POLL_S)
         self.service.workers.stop()
 
@@ -377,12 +336,12 @@ class Server(socketserver.ThreadingTCPServer):
         return False
 
     def process_request(self, request: Any, client_address: Any) -> None:
-        self._open.add(request)
+        self.connections.add(request)
         super().process_request(request, client_address)
 
     def shutdown_request(self, request: Any) -> None:
         super().shutdown_request(request)
-        self._open.discard(request)
+        self.connections.discard(request)
 
     def finish_request(self, request: Any, client_address: Any) -> None:
         with contextlib.suppress(ConnectionError):

@@ -20,6 +20,7 @@ from .notices import warn_once
 RUNTIME = "covey-replica.zip"
 # A replica's image need not have covey, so `_apps` may import only these from the rest of the package.
 _SHARED = ("_bar.py", "_devices.py", "_exceptions.py", "_running.py", "_signals.py", "durable.py")
+_STATE = ("_caches.py", "_changes.py", "_environment.py", "_generators.py", "_library_settings.py", "_names.py", "_protocol.py")
 _CLIENT = ("_control.py", "_control_errors.py", "_control_session.py", "_peerd.py")
 _MAIN = b"""import os, sys
 sys.version_info >= (3, 10) or sys.exit("the image needs Python 3.10 or later")
@@ -33,7 +34,7 @@ def write_runtime(path: Path) -> None:
     """Writes a program for Python. Its bytecode shortens each start, and another version of Python ignores it."""
     files = {f"covey/_apps/{each.name}": each.read_bytes() for each in sorted((PACKAGE / "_apps").glob("*.py"))}
     files["covey/__init__.py"] = files.pop("covey/_apps/shipped_package.py")
-    files |= {f"covey/{name}": (PACKAGE / name).read_bytes() for name in _SHARED + _CLIENT} | {"__main__.py": _MAIN}
+    files |= {f"covey/{name}": (PACKAGE / name).read_bytes() for name in _SHARED + _STATE + _CLIENT} | {"__main__.py": _MAIN}
     with zipfile.ZipFile(path, "w") as archive:
         for name, text in files.items():
             header = importlib.util.MAGIC_NUMBER + (1).to_bytes(4, "little") + bytes(8)  # PEP 552, with a hash that is not checked
@@ -90,13 +91,6 @@ def live_imports(folder: Path, module: str, path: Path) -> Iterator[tuple[str, s
             spec = None if any(any(_files_of(each, name)) for each in searched) else importlib.util.find_spec(name)
             if spec and spec.has_location and spec.origin and not re.search("/(site|dist)-packages/", spec.origin):
                 yield name, spec.origin
-
-
-def uses_durable(folder: Path) -> bool:
-    """Only decides whether a warning comes at the start, and not at the first use."""
-    return any(
-        re.search(rb"covey\.durable|from covey import .*durable", each.read_bytes()) for each in folder.rglob("*.py") if each.is_file()
-    )
 
 
 def copy_modules(module: str, path: Path, target: Path) -> None:

@@ -15,9 +15,9 @@ from .._exceptions import Error
 from .._running import Interrupted
 from . import host, stored_calls
 from .calls import Calls, Refusal, outcome_of
-from .freshness import describe_copies
 from .output import Output
 from .sidecar import sidecar, values_of
+from .uncommitted import describe_writes
 from .workers import Workers
 
 _PICKLE = "pickle"
@@ -117,7 +117,8 @@ class SpawnedCalls:
         self._calls.commit(work)
         outcome = work.outcome | {"warnings": host.warnings_since(began)}
         if "pickle" in call:
-            outcome |= stored_calls.hand_over() | describe_copies(os.environ["COVEY_APP"], began)
+            outcome |= stored_calls.hand_over() | describe_writes(began)
+            outcome.pop("writes", None)  # they are committed
         if self._output is not None and "pickle" in call:
             printed = self._output.take()
             if len(printed) > _MAX_OUTPUT_BYTES:

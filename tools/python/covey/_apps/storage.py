@@ -8,7 +8,7 @@ from pathlib import Path
 from .._control_errors import error_for
 from . import host
 from .cluster import Cluster, is_replica
-from .freshness import note_write
+from .context import note_write
 from .own_daemon import any_cluster
 from .uncommitted import commit_calls
 

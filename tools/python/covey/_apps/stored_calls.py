@@ -4,18 +4,15 @@ import contextlib
 import json
 import os
 import threading
-import time
 from typing import Any
 
-from .._control import warn
 from .._exceptions import Error
 from . import host
 from .notices import warn_once
-from .routes import Route, Stopper, print_output, route_to, routes
+from .routes import Route, Stopper, route_to, routes
 from .values import sign
 
 PATIENCE_S = 1.0  # a running replica answers, and a gateway refuses, within this time
-_REPORT_S = 5
 _MAX_BYTES = 7 << 20
 _MAX_UNFETCHED = 100_000
 
@@ -68,7 +65,7 @@ def spawn(route: Route, token: str, call: dict[str, Any], body: bytes) -> str:
 
 
 def remember(route: Route, handle: str) -> None:
-    """In a run, the script reports the calls that nobody has waited for."""
+    """In a run, the script waits for the calls that nobody has waited for."""
     if route.unfetched is None and host.this.run_prefix and route.name.startswith(host.this.run_prefix):
         route.unfetched = set()
     if route.unfetched is not None and len(route.unfetched) < _MAX_UNFETCHED:
@@ -104,27 +101,3 @@ def find_outcome(route: Route, handle: str) -> tuple[bool, Any]:
         return False, stored if stored["status"] in (200, 499, 502) else None  # other failures depend on the app's language
     outcome = json.loads(stored["value"])
     return False, outcome | {"signature": sign(route.key() or "", "outcome", outcome["pickle"])}
-
-
-def report_unfetched(route: Route, token: str) -> None:
-    """At the end of a run: prints the output of the spawned calls that nobody has waited for, and warns unless they have succeeded."""
-    handles, unfinished, failures = _take_unfetched(route), 0, []
-    give_up = time.monotonic() + _REPORT_S
-    while handles and time.monotonic() < give_up:
-        is_pending, outcome = find_outcome(route, handle := handles.pop())
-        if outcome is None and not is_pending:
-            with contextlib.suppress(Error):
-                if ask_replica(route, _REPORT_S, "GET", f"/calls/{handle}/done", token):
-                    outcome = route.request("GET", f"/calls/{handle}", token)
-        if outcome is None:
-            unfinished += 1
-            continue
-        take_over(outcome)
-        for line in outcome.get("output", "").splitlines():
-            print_output(*json.loads(line))
-        failures += [outcome["value"]] if outcome["status"] != 200 else []
-    if failures:
-        warn(f"app {route.name}: {len(failures)} of its spawned calls have failed, one with {failures[0]}")
-    if unfinished or handles:
-        count = f"up to {unfinished + len(handles)}" if handles else unfinished
-        warn(f"app {route.name}: {count} of its spawned calls end unfinished with this run; wait for their result(), or deploy the app")

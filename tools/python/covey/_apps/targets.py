@@ -13,6 +13,7 @@ class Target(Protocol):
 
     def route(self) -> Route: ...
     def all_routes(self) -> list[Route]: ...  # with those of its variants
+    def values(self) -> Mapping[str, str] | None: ...  # in the script of a run, the entries for a call
     def token(self) -> str: ...
     def capacity(self) -> int: ...
     def web_path(self, name: str) -> str: ...
@@ -29,6 +30,9 @@ class _Deployed:
 
     def token(self) -> str:
         return self._token
+
+    def values(self) -> None:
+        return None
 
     def route(self) -> Route:
         return route_to(self._app)

@@ -15,7 +15,7 @@ from typing import Any
 
 from .._devices import load_storage
 from .._running import pickle_exception
-from .host import tell_everyone
+from .conversion import plain
 from .loading import main_name
 
 MAX_BYTES = 64 << 20
@@ -88,19 +88,11 @@ def dump_exception(exception: BaseException) -> str:
     return pickle_exception(exception, lambda form: dump_pickle(form, "an exception"), load_pickle) or ""
 
 
-def _report_omissions(array: Any) -> None:
-    if hasattr(array, "to_dict") and type(getattr(array, "index", None)).__name__ != "RangeIndex":
-        tell_everyone("the JSON form of a Series lacks its labels; use its to_dict() or tolist()")
-    if hasattr(array, "astype") and str(getattr(array, "dtype", "")) in ("datetime64[ns]", "timedelta64[ns]") and not hasattr(array, "index"):
-        tell_everyone("the JSON form of NumPy's times is a number of nanoseconds; convert them first")
-
-
-def _plain(value: Any) -> Any:
+def _json_form(value: Any) -> Any:
     if dataclasses.is_dataclass(value) and not isinstance(value, type):
         return {field.name: getattr(value, field.name) for field in dataclasses.fields(value)}
     if hasattr(value, "tolist"):  # arrays and their scalars
-        _report_omissions(value)
-        return value.tolist()
+        return plain(value)
     if isinstance(value, enum.Enum):
         return value.value
     if isinstance(value, datetime.date | datetime.time):
@@ -117,4 +109,4 @@ def _plain(value: Any) -> Any:
 
 
 def dump_json(value: object) -> bytes:
-    return json.dumps(value, default=_plain, allow_nan=False).encode()
+    return json.dumps(value, default=_json_form, allow_nan=False).encode()

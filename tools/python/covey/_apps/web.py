@@ -1,93 +1,257 @@
-"""Turns a web request into arguments, and a generator or a response object into the parts of an answer."""
+"""Serves a function with `listen` as a route of FastAPI on uvicorn. Only such a replica imports this file."""
 
+import asyncio
+import contextlib
+import contextvars
+import copy
+import functools
 import inspect
-import urllib.parse
-from collections.abc import Iterable
-from typing import Any, NamedTuple
+import json
+import socket
+import typing
+from collections.abc import AsyncIterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any
 
-from .calls import Calls, Refusal
+import fastapi
+import pydantic_core
+import uvicorn
+from fastapi.encoders import jsonable_encoder
+from fastapi.exception_handlers import http_exception_handler
+from fastapi.exceptions import RequestValidationError
+from fastapi.responses import JSONResponse, Response, StreamingResponse
+from starlette.datastructures import Headers, QueryParams
+from starlette.exceptions import HTTPException
+
+from .calls import Calls, Refusal, check_ended
 from .channel import Channel
-from .conversion import convert, from_query
-from .values import dump_json
+from .conversion import describe_errors, plain
+from .execution import Loop
+from .mapping import stream_async
+from .routes import Stopper
+from .server import TOO_LARGE, Request, Server, Service
+from .values import MAX_BODY_BYTES
 from .work import Handler, Work
 
-_OWN_HEADERS = (b"connection", b"transfer-encoding", b"content-length")
+_LISTS = (list, tuple, set, frozenset, Sequence)
+_MAX_THREADS = 4096
+_disconnect: contextvars.ContextVar["asyncio.Future[Any]"] = contextvars.ContextVar("covey.disconnect")
 
 
-class Head(NamedTuple):
-    """Precedes the bytes in the channel of a call."""
-
-    status: int
-    lines: bytes
+class _Json(JSONResponse):
+    def render(self, content: Any) -> bytes:
+        return pydantic_core.to_json(content, inf_nan_mode="null")
 
 
-def _head_of(status: int, headers: Iterable[tuple[bytes, bytes]]) -> Head:
-    lines = [name + b": " + value for name, value in headers if name.lower() not in _OWN_HEADERS]
-    if any(b"\r" in each or b"\n" in each for each in lines):
-        raise RuntimeError("a header of the response has a line break")
-    return Head(int(status), b"".join(each + b"\r\n" for each in lines))
+async def _refuse(request: Any, error: Any) -> Response:
+    """Adds the text `error` to FastAPI's `detail`."""
+    if isinstance(error, RequestValidationError):
+        return _Json({"detail": jsonable_encoder(error.errors()), "error": describe_errors(error.errors())}, 400)
+    if error.status_code < 400:
+        return await http_exception_handler(request, error)
+    return _Json({"detail": error.detail, "error": str(error.detail)}, error.status_code, error.headers)
 
 
-async def _run_response(response: Any, items: Channel) -> None:
-    """The responses of Starlette and FastAPI are ASGI apps."""
-    import asyncio
-
-    async def receive() -> dict[str, str]:
-        while not items.is_closed:
-            await asyncio.sleep(0.1)
-        return {"type": "http.disconnect"}
-
-    async def send(message: dict[str, Any]) -> None:
-        if message["type"] == "http.response.start":
-            await items.put_async(_head_of(message["status"], message.get("headers", ())), 0)
-        elif body := message.get("body"):
-            await items.put_async(bytes(body), len(body))
-
-    await response({"type": "http", "method": "GET", "headers": [], "asgi": {"version": "3.0"}}, receive, send)
+def _is_list(hint: Any) -> bool:
+    kind = typing.get_origin(hint) or hint
+    return kind in _LISTS or (kind is not dict and kind is not Mapping and any(map(_is_list, typing.get_args(hint))))
 
 
-def _allow_streaming(work: Work) -> Work:
-    items = work.items = Channel()
+class _Endpoint:
+    """FastAPI takes each parameter from one place. A request that names some in the other gets a route that declares them there."""
 
-    def encode_item(item: Any) -> bytes:
-        if isinstance(item, bytes):
-            kind, data = b"application/octet-stream", item
-        elif isinstance(item, str):
-            kind, data = b"text/plain; charset=utf-8", item.encode()
-        else:
-            kind, data = b"application/x-ndjson", dump_json(item) + b"\n"
-        if not items.has_had_items:
-            items.put(_head_of(200, [(b"Content-Type", kind)]), 0)
-        return data
+    def __init__(self, calls: Calls, handler: Handler, path: str) -> None:
+        self._calls, self._handler, self._path, self._types = calls, handler, path, handler.types
+        if any(each.kind in (each.VAR_POSITIONAL, each.VAR_KEYWORD) for each in self._types.parameters):
+            raise TypeError(f"{handler.name} is a web endpoint, so it cannot have *args or **kwargs; take a dict, or a fastapi.Request")
+        self._app_for = functools.lru_cache(256)(self._make_app)
+        self._query: dict[str, Any] = {}
+        self._body: dict[str, Any] = {}
+        declared = self._make_app((), ()).routes[-1].dependant
+        self._query, self._body = ({each.alias: each for each in some} for some in (declared.query_params, declared.body_params))
+        self._is_form = any(isinstance(each.field_info, fastapi.params.Form) for each in self._body.values())
 
-    def adapt(value: Any) -> Any:
-        if inspect.isgenerator(value) or inspect.isasyncgen(value):
-            encode = work.encode
-            work.encode = lambda result, error: encode(result, error) | {"is_stream": True}
-        return _run_response(value, items) if callable(value) and hasattr(value, "status_code") else value
+    def _make_app(self, in_query: tuple[str, ...], in_body: tuple[str, ...]) -> Any:
+        parameters = {each.name: each.replace(kind=each.KEYWORD_ONLY) for each in self._types.parameters}
+        for alias in (*in_query, *in_body):
+            field = self._query.get(alias) or self._body[alias]
+            hint = typing.Annotated[(field.field_info.annotation, *field.field_info.metadata, None)]  # type: ignore[valid-type]
+            place = fastapi.Query(alias=alias) if alias in in_query else fastapi.Body(alias=alias, embed=True)
+            place.default = field.get_default() if not field.field_info.is_required() else place.default
+            parameters[field.name] = parameters[field.name].replace(annotation=hint, default=place)
+        if self._handler.max_size:
+            parameters = {name: each.replace(default=fastapi.Body()) for name, each in parameters.items()}
 
-    work.encode_item, work.adapt = encode_item, adapt
-    return work
+        async def endpoint(**arguments: Any) -> Any:
+            return await self._call(arguments)
+
+        result = inspect.Signature.empty if self._types.yields else self._types.result
+        endpoint.__signature__ = inspect.Signature(list(parameters.values()), return_annotation=result)  # type: ignore[attr-defined]
+        handlers: Any = dict.fromkeys((RequestValidationError, HTTPException), _refuse)
+        app = fastapi.FastAPI(openapi_url=None, default_response_class=_Json, exception_handlers=handlers)
+        app.add_api_route(self._path, endpoint, methods=["POST"] if self._handler.max_size else ["GET", "POST"])
+        return app
+
+    def _names_in_body(self, body: Any, others: Mapping[str, Any], in_query: QueryParams) -> tuple[str, ...]:
+        """Returns nothing if FastAPI takes the body as it is."""
+        if not isinstance(body, dict) or not body or self._handler.max_size:
+            return ()
+        named = tuple(each for each in self._query if each in body)
+        if twice := [each for each in named if each in in_query]:
+            raise Refusal(400, f"{twice[0]} is given in both the query and the body")
+        if len(others) != 1 or getattr((only := next(iter(others.values()))).field_info, "embed", False):
+            return named
+        if not body.keys() <= self._query.keys() | others.keys():
+            return ()
+        value, errors = only.validate(body)
+        fields = getattr(value, "model_fields_set", None) or body.keys() & getattr(value, "__dict__", ())
+        return () if not errors and (fields or (isinstance(value, dict) and not self._query)) else (*named, only.alias)
+
+    def choose(self, scope: dict[str, Any], data: bytes) -> Any:
+        """Returns the app for a request. A body that is JSON counts as such under any type that curl and others send by default."""
+        query, body = QueryParams(scope["query_string"]), None
+        in_query = tuple(name for name, each in self._body.items() if name in query and _is_list(each.field_info.annotation))
+        others = {name: each for name, each in self._body.items() if name not in in_query}
+        is_raw = not self._handler.max_size and [each.field_info.annotation for each in others.values()] in ([bytes], [str])
+        kind = Headers(scope=scope).get("content-type", "").partition(";")[0]
+        if data and not self._is_form and (kind == "application/json" or (kind in ("", "application/x-www-form-urlencoded", "text/plain") and not is_raw)):
+            with contextlib.suppress(ValueError, RecursionError):
+                body = json.loads(data)
+                scope["headers"] = [*(each for each in scope["headers"] if each[0] != b"content-type"), (b"content-type", b"application/json")]
+        in_query = () if self._is_form or self._handler.max_size else in_query
+        in_body = self._names_in_body(body, others, query)
+        if in_query and len(others) == 1 and isinstance(body, dict) and body.keys() <= self._query.keys() | others.keys():
+            in_body = tuple({*in_body, *others})
+        with contextlib.suppress(AssertionError):  # no query can have such a list
+            return self._app_for(in_query, in_body)
+        return self._app_for((), ())
+
+    async def _call(self, arguments: dict[str, Any]) -> Any:
+        """Runs the function as any other call, in its turn and with its timeout."""
+        calls, types, disconnect, kinds = self._calls, self._types, _disconnect.get(), []
+        copied = {each.name for each in (*self._query.values(), *self._body.values())} if calls.policy.retry_on else ()
+
+        def encode(value: Any, error: BaseException | None) -> dict[str, Any]:
+            try:
+                return {"value": None if error else list(map(types.shape, value)) if types.yields else plain(value), "error": error}
+            except Exception as failure:  # noqa: BLE001
+                return {"error": RuntimeError(f"the result does not fit its annotation: {failure}")}
+
+        def encode_item(item: Any) -> bytes:
+            text = isinstance(item, str) and "text/plain"
+            kinds[:] = kinds or [text or ("application/octet-stream" if isinstance(item, bytes) else "application/x-ndjson")]
+            if isinstance(item, str | bytes):
+                return item.encode() if isinstance(item, str) else item
+            return pydantic_core.to_json(jsonable_encoder(types.shape(item)), inf_nan_mode="null") + b"\n"
+
+        def prepare() -> Work:
+            own = {name: copy.deepcopy(each) if name in copied else each for name, each in arguments.items()}
+            bound = inspect.BoundArguments(self._handler.signature, own)  # type: ignore[arg-type]
+            return Work(self._handler, bound.args, bound.kwargs, encode, calls.policy, items=Channel(), encode_item=encode_item)
+
+        def run(parts: Channel, stopper: Stopper) -> None:
+            def poll(work: Work, _: bool) -> None:
+                if stopper.stopped.is_set() or (disconnect.done() and calls.workers.withdraw(work)):
+                    raise ConnectionAbortedError
+
+            def send(items: list[bytes]) -> None:
+                parts.put(data := b"".join(items), len(data))
+
+            outcome = check_ended(calls.run(prepare, poll, send))
+            parts.put(outcome | {"refusal": outcome["error"] and calls.public_failure(self._handler.name, outcome["error"])}, 0)
+
+        async def rest(part: Any) -> AsyncIterator[bytes]:
+            async with contextlib.aclosing(parts):
+                while isinstance(part, bytes):
+                    yield part
+                    part = await anext(parts)
+            if part["error"]:
+                raise RuntimeError("the stream is cut off")  # so that the client sees that the body is incomplete
+
+        try:
+            first = await anext(parts := stream_async(run))
+        except (Refusal, ConnectionAbortedError) as error:
+            raise HTTPException(getattr(error, "status", 502), str(error) or "the replica has ended") from None
+        if isinstance(first, bytes):
+            return StreamingResponse(rest(first), media_type=kinds[0])
+        await parts.aclose()
+        if isinstance(first["error"], HTTPException | RequestValidationError):
+            raise first["error"]
+        if first["error"]:
+            raise HTTPException(*first["refusal"])
+        is_empty = inspect.isgeneratorfunction(self._handler.function) or inspect.isasyncgenfunction(self._handler.function)
+        return Response() if is_empty else first["value"]
 
 
-def _parse_query(query: str) -> dict[str, list[str]]:
-    """http.server has read the request's line as Latin-1."""
-    try:
-        return urllib.parse.parse_qs(query.encode("latin-1").decode(), keep_blank_values=True, errors="strict")
-    except UnicodeError:
-        raise Refusal(400, "the query must be UTF-8") from None
+class _Relayed(Request):
+    """A request for covey's own routes, which a thread answers."""
+
+    def __init__(self, server: "WebServer", scope: dict[str, Any], send: Any, disconnect: "asyncio.Future[Any]") -> None:
+        self.server, self._loop, self._send_message, self._disconnect = server, server.loop, send, disconnect
+        self.command, self.path, self.headers = scope["method"], f"{scope['path']}?{scope['query_string'].decode('latin-1')}", Headers(scope=scope)
+        self.reply: Response | None = JSONResponse({"error": "the replica has ended"}, 502)
+
+    def has_left(self) -> bool:
+        return self._disconnect.done()
+
+    def send_json(self, status: int, value: Any) -> None:
+        self.reply = Response(json.dumps(value), status, media_type="application/json")
+
+    def send_lines(self, data: bytes, is_last: bool) -> None:
+        if self.reply is not None:
+            self.reply, headers = None, [(b"content-type", b"application/x-ndjson")]
+            self._loop.finish(self._send_message({"type": "http.response.start", "status": 200, "headers": headers}))
+        self._loop.finish(self._send_message({"type": "http.response.body", "body": data, "more_body": not is_last}))
 
 
-def prepare_web(calls: Calls, handler: Handler, query: str, body: Any, text: bytes) -> Work:
-    """Raises Refusal. `text` is the body's JSON."""
-    if handler.max_size:
-        return calls.prepare_json(handler, [body], {}, convert, 400, text)
-    if not isinstance(body, dict):
-        raise Refusal(400, "the body must be a JSON object with the arguments by name")
-    given: dict[str, Any] = {key: (from_query, texts) for key, texts in _parse_query(query).items()}
-    if body and (whole := handler.parameters.of_body) and handler.parameters.names.isdisjoint(body) and whole not in given:
-        body = {whole: body}
-    if twice := given.keys() & body.keys():
-        raise Refusal(400, f"{min(twice)} is given in both the query and the body")
-    given |= {key: (convert, value) for key, value in body.items()}
-    return _allow_streaming(calls.prepare_json(handler, [], given, lambda pair, hint, where: pair[0](pair[1], hint, where), 400, text))
+class WebServer(Server):
+    """Gives its connections to uvicorn, which runs on the event loop of the user's coroutines."""
+
+    def __init__(self, port: int, service: Service, loop: Loop) -> None:
+        self._endpoints = {path: _Endpoint(service.calls, service.calls.find(name), path) for name, path in service.paths.items()}
+        self.loop, self._threads, state = loop, ThreadPoolExecutor(_MAX_THREADS), uvicorn.server.ServerState()
+        config = uvicorn.Config(self._answer, interface="asgi3", ws="none", lifespan="off", log_level="warning", timeout_keep_alive=1 << 30)
+        config.load()
+        self._protocol = functools.partial(config.http_protocol_class, config=config, server_state=state, app_state={})
+        super().__init__(port, service)
+        self.connections = state.connections
+
+    def process_request(self, request: Any, client_address: Any) -> None:
+        async def connect() -> None:
+            await asyncio.get_running_loop().connect_accepted_socket(self._protocol, request)
+
+        request.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        self.loop.finish(connect())
+
+    async def _answer(self, scope: dict[str, Any], receive: Any, send: Any) -> None:
+        async def send_message(message: dict[str, Any]) -> None:
+            closes = self.is_retiring and message["type"] == "http.response.start"
+            await send(message | {"headers": [*message["headers"], (b"connection", b"close")]} if closes else message)
+
+        async def receive_again() -> Any:
+            return unread.pop() if unread else await asyncio.shield(disconnect)
+
+        data, message = bytearray(), {"more_body": True}
+        while message.get("more_body") and len(data) <= MAX_BODY_BYTES:
+            data += (message := await receive()).get("body", b"")  # type: ignore[arg-type]
+        if message.get("type") == "http.disconnect":
+            return
+        unread, disconnect = [{"type": "http.request", "body": (body := bytes(data))}], asyncio.ensure_future(receive())
+        _disconnect.set(disconnect)
+        try:
+            if len(body) > MAX_BODY_BYTES:
+                raise Refusal(413, TOO_LARGE)
+            if (endpoint := self._endpoints.get(scope["path"])) is not None:
+                app = endpoint.choose(scope, body)
+            else:
+                request = _Relayed(self, scope, send_message, disconnect)
+                with contextlib.suppress(ConnectionError):
+                    await asyncio.get_running_loop().run_in_executor(self._threads, request.answer, lambda: body)
+                app = request.reply
+        except Refusal as refusal:
+            app = JSONResponse({"error": str(refusal)}, refusal.status)
+        try:
+            if app is not None:
+                await app(scope, receive_again, send_message)
+        finally:
+            disconnect.cancel()

@@ -1,13 +1,15 @@
 """One call in a replica."""
 
 import dataclasses
+import functools
+import inspect
 import threading
 import time
 from collections.abc import Callable
 from typing import Any
 
 from .channel import Channel
-from .conversion import Parameters
+from .conversion import Types
 from .instances import DEFAULT, Choice
 from .options import Policy
 
@@ -24,7 +26,11 @@ class Handler:
     max_wait: float = 0
 
     def __post_init__(self) -> None:
-        self.parameters = Parameters(self.function, self.max_size > 0)
+        self.signature = inspect.signature(self.function)
+
+    @functools.cached_property
+    def types(self) -> Types:
+        return Types(self.function, self.max_size > 0)
 
 
 @dataclasses.dataclass(eq=False)
@@ -39,11 +45,10 @@ class Work:
     instance: Choice = DEFAULT
     items: Channel | None = None  # without one, a generator's result is a list
     encode_item: Callable[[Any], bytes] = bytes
-    adapt: Callable[[Any], Any] | None = None  # gets the result first, and may return a coroutine
+    context: dict[str, Any] = dataclasses.field(default_factory=dict)
+    values: str = ""  # in a run, the script's entry that it needs; empty for any
     outcome: Outcome | None = None  # stays None if it is interrupted
     may_repeat: bool = False
-    is_alone: bool = False  # it joins no batch
-    has_failed_in_batch: bool = False  # so it is to run again alone
     is_started: bool = False
     is_cancelled: bool = False
     is_refused: bool = False  # it has not started, and another replica must run it
@@ -60,10 +65,11 @@ class Work:
             self.items.close()
 
     def shares_batch_with(self, other: "Work") -> bool:
-        if self.is_alone or other.is_alone:
-            return self is other
-        return self.handler is other.handler and self.instance.key == other.instance.key and self.policy.timeout == other.policy.timeout
+        is_alike = self.handler is other.handler and self.instance.key == other.instance.key and self.values == other.values
+        return is_alike and self.policy.timeout == other.policy.timeout
 
 
 class Overrides(dict[str, Any]):
-    """A call's options. Stored calls name this class."""
+    """A call's options. Stored calls name this class. The replicas of earlier releases ignore its attribute."""
+
+    context: dict[str, Any] = {}  # noqa: RUF012

@@ -13,11 +13,13 @@ from typing import Any
 from .. import _devices
 from .._control import warn
 from .._signals import reset_in_forked_children
+from . import context, host
 from .deadlines import CLEANUP_S, Deadlines
 from .execution import CANCEL_SIGNAL, Execution, Loop
 from .host import tell_script
 from .instances import Choice, Instances
 from .options import STOP_GRACE_S
+from .received import Received
 from .threads import start_thread
 from .work import Work
 
@@ -32,9 +34,9 @@ def report_replacement(cuda_error: str) -> None:
 class Workers:
     """With a concurrency of 1, calls run on the main thread, where a signal can interrupt them. Coroutines share one event loop."""
 
-    def __init__(self, concurrency: int, loop: Loop, instances: Instances | None, start_timeout: float) -> None:
+    def __init__(self, concurrency: int, loop: Loop, instances: Instances | None, start_timeout: float, received: Received | None = None) -> None:
         self._concurrency, self._loop, self.instances = concurrency, loop, instances
-        self._start_timeout = start_timeout
+        self._start_timeout, self.received = start_timeout, received
         self._waiting: collections.deque[Work] = collections.deque()
         self._changed = threading.Condition()
         self._gathering = threading.Lock()  # or each thread would begin a batch of its own
@@ -102,6 +104,17 @@ class Workers:
                 self._waiting.remove(work)
                 work.end()
             return not work.is_started
+
+    def is_running(self, work: Work) -> bool:
+        """It may be after its timeout."""
+        return any(work in each.batch for each in self._running())
+
+    def waits_in_vain(self, work: Work) -> bool:
+        """For a call that the function has made of itself. With one replica, it is exact: every running call waits for a waiting one."""
+        with self._changed:
+            awaited = {link[2] for each in self._waiting for link in each.context.get("chain", ())}
+            is_blocked = sum(each.id in awaited for each in self._running()) == self._concurrency
+        return is_blocked if host.this.capacity == self._concurrency else time.time() - work.context["sent_at"] > self._start_timeout
 
     def cancel(self, work: Work) -> None:
         """A batch, or a plain function beside others, runs to its end. A generator ends at its next item at the latest."""
@@ -191,9 +204,9 @@ class Workers:
         with self._gathering, self._changed:
             while not self.is_stopping:
                 left = 1.0  # a signal that another thread has received is handled only when the main one wakes
-                if self._waiting:
-                    first = self._waiting[0]
-                    size = 1 if first.is_alone else first.handler.max_size
+                in_use = {each.batch[0].values for each in self._running()} - {""} if self._concurrency > 1 else set()
+                if first := next((each for each in self._waiting if not each.values or in_use <= {each.values}), None):
+                    size = first.handler.max_size
                     batch = [each for each in self._waiting if each.shares_batch_with(first)][:size] if size else [first]
                     left = first.arrived + first.handler.max_wait - time.monotonic()
                     if len(batch) >= size or left <= 0:
@@ -209,11 +222,14 @@ class Workers:
         """Returns the calls that their timeout has not ended."""
         batch, first = execution.batch, execution.batch[0]
         try:
-            if self.instances is None:
-                values = self._invoke(execution, first.handler.function)
-            else:
-                with self.instances.using(first.instance, functools.partial(self._construct, execution)) as instance:
-                    values = self._invoke(execution, getattr(instance, first.handler.name))
+            if self.received is not None and first.values:
+                self.received.use(first.values)
+            with context.running(first.context, (host.this.app, host.this.capacity, execution.id), self._concurrency == 1):
+                if self.instances is None:
+                    values = self._invoke(execution, first.handler.function)
+                else:
+                    with self.instances.using(first.instance, functools.partial(self._construct, execution)) as instance:
+                        values = self._invoke(execution, getattr(instance, first.handler.name))
         except BaseException as error:  # noqa: BLE001
             self._check_gpus(has_failed=True)
             if not execution.claim():
@@ -221,10 +237,7 @@ class Workers:
             if self.is_stopping or first.is_cancelled:
                 return batch
             for each in batch:
-                if len(batch) == 1 or self._is_spoiled:  # no item could run again by itself
-                    each.settle(None, error)
-                else:
-                    each.has_failed_in_batch = True
+                each.settle(None, error)
         else:
             if not execution.claim():
                 return []
