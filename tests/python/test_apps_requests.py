@@ -41,7 +41,7 @@ def test_without_pydantic_only_the_types_of_json_are_taken(monkeypatch):
     def work(words: dict[str, list[int] | None], other, day: datetime.date | None = None): ...
 
     monkeypatch.setitem(sys.modules, "pydantic", None)
-    assert Types(work, False).bind_json([{"a": [1]}, 2]) == (({"a": [1]}, 2), {})
+    assert Types(work, False).bind_json([{"a": [1]}, 2]) == (({"a": [1]}, 2, None), {})
     pytest.raises(Unfit, Types(work, False).bind_json, [{}, 2, "2024-02-29"]).match("needs pydantic")
 
 

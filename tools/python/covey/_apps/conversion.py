@@ -90,7 +90,7 @@ class Types:
     def bind_json(self, given: Sequence[Any]) -> tuple[tuple[Any, ...], dict[str, Any]]:
         """Returns the arguments of a call by name. Raises Unfit."""
         try:
-            bound = inspect.Signature(self.parameters).bind(*given)
+            bound = inspect.Signature(self.parameters, __validate_parameters__=False).bind(*given)
         except TypeError as error:
             raise Unfit(str(error)) from None
         for index, each in enumerate(self.parameters):
@@ -104,6 +104,7 @@ class Types:
                 if each.default.is_required():
                     raise Unfit(f"missing a required argument: {each.name!r}")
                 bound.arguments[each.name] = each.default.get_default(call_default_factory=True)
+        bound.apply_defaults()
         return bound.args, bound.kwargs
 
     def _convert(self, index: int, value: Any) -> Any:
@@ -135,5 +136,4 @@ def _with_hint(parameter: inspect.Parameter, hint: Any) -> inspect.Parameter:
     if not _is_field(field := parameter.default) or type(field).__module__ != "pydantic.fields":
         return parameter.replace(annotation=hint)
     hint = typing.Annotated[(Any if hint is parameter.empty else hint, *field.metadata)] if field.metadata else hint
-    default = sys.modules["fastapi"].Query() if "fastapi" in sys.modules and field.is_required() else field
-    return parameter.replace(annotation=hint, default=default if field.is_required() else field.get_default(call_default_factory=True))
+    return parameter.replace(annotation=hint, default=parameter.empty if field.is_required() else field.get_default(call_default_factory=True))

@@ -21,6 +21,7 @@ from .loading import main_name
 
 # A module, or "" for the function itself, and the attributes and indices that lead from there to a value. Or a library, None and a setting.
 Place = tuple[Any, ...]
+_MAX_STEPS = 16
 _HOLDERS = "__wrapped__", "__func__", "fget", "fset", "func", "function"  # of the code in a wrapper or descriptor
 
 
@@ -58,6 +59,15 @@ def _name_of(code: Any) -> tuple[str, str, int]:
         return _imported_name(code.__name__), "", 0
     inner = getattr(None if isinstance(code, type) else inspect.unwrap(code), "__code__", None)
     return _imported_name(code.__module__), code.__qualname__, inner.co_firstlineno if inner and is_users(code.__module__) else 0
+
+
+def _own_place(code: Any) -> Place:
+    """Returns that of its name, which unlike another variable always leads to it, or nothing."""
+    place = tuple(code.__qualname__.split("."))
+    found = functools.reduce(_member, place, sys.modules.get(code.__module__))
+    while found is not code and len(place) < _MAX_STEPS and (step := next((each for each in _HOLDERS if hasattr(found, each)), None)):
+        found, place = getattr(found, step), (*place, step)
+    return (_imported_name(code.__module__), *place) if found is code else ()
 
 
 def _definition(module: str, name: str, line: int) -> Any:
@@ -216,11 +226,11 @@ class Reach:
         self.packages.add(str(module).partition(".")[0])
         if isinstance(code, type):
             if is_users(module) or module == self._home:
-                self._visit_class(code, place if "<" in code.__qualname__ else (_imported_name(module), *code.__qualname__.split(".")))
+                self._visit_class(code, _own_place(code) or place)
         elif not isinstance(code, types.ModuleType):
             self._unvisited += [(each, place and (*place, name)) for name in _HOLDERS if callable(each := getattr(code, name, None))]
             if inspect.isfunction(code) and (is_users(module := code.__globals__.get("__name__")) or module == self._home):
-                self._visit_function(code, sys.modules[module], place)
+                self._visit_function(code, sys.modules[module], _own_place(code) or place)
 
     def _visit_class(self, kind: type, place: Place) -> None:
         """The attributes of an enumeration or a model belong to the library that has made it."""

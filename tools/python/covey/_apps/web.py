@@ -75,12 +75,12 @@ class _Endpoint:
         parameters = {each.name: each.replace(kind=each.KEYWORD_ONLY) for each in self._types.parameters}
         for alias in (*in_query, *in_body):
             field = self._query.get(alias) or self._body[alias]
-            hint = typing.Annotated[(field.field_info.annotation, *field.field_info.metadata, None)]  # type: ignore[valid-type]
             place = fastapi.Query(alias=alias) if alias in in_query else fastapi.Body(alias=alias, embed=True)
-            place.default = field.get_default() if not field.field_info.is_required() else place.default
-            parameters[field.name] = parameters[field.name].replace(annotation=hint, default=place)
-        if self._handler.max_size:
-            parameters = {name: each.replace(default=fastapi.Body()) for name, each in parameters.items()}
+            hint = typing.Annotated[(field.field_info.annotation, *field.field_info.metadata, place)]  # type: ignore[valid-type]
+            default = inspect.Parameter.empty if field.field_info.is_required() else field.get_default()
+            parameters[field.name] = parameters[field.name].replace(annotation=hint, default=default)
+        for name, each in parameters.items() if self._handler.max_size else ():
+            parameters[name] = each.replace(annotation=typing.Annotated[Any if each.annotation is each.empty else each.annotation, fastapi.Body()])
 
         async def endpoint(**arguments: Any) -> Any:
             return await self._call(arguments)
