@@ -103,7 +103,7 @@ def test_a_call_needs_the_login_or_the_token():
     covey.Secret("OWN_TOKEN").set(token + "\nan-older-token-456789")
     deploy(write("app.py", text))
     urls = {name: each["url"] for name, each in apps().items()}
-    body = {"function": "open_one", "pickle": base64.b64encode(pickle.dumps(((Touches(),), {}))).decode()}
+    body: dict[str, object] = {"function": "open_one", "pickle": base64.b64encode(pickle.dumps(((Touches(),), {}))).decode()}
     url = urls["guarded.open_one"] + "/covey/guarded.open_one/call"
     assert request(url, body)[0] == request(url, body | {"signature": "0" * 64}, Authorization="Bearer ")[0] == 403
     assert not Path("touched").exists()
@@ -408,4 +408,5 @@ def test_a_replica_needs_no_installed_covey():
         relative = [each for each in ast.walk(ast.parse(text)) if isinstance(each, ast.ImportFrom) and each.level]
         modules |= {importlib.util.resolve_name("." * each.level + (each.module or ""), name.rpartition(".")[0]) for each in relative}
     assert "covey._apps.replica" in modules
+    modules.remove("covey._apps.web")  # which needs FastAPI
     run(sys.executable, "-I", "-S", "-c", f"import sys; sys.path.insert(0, 'runtime.zip'); import {', '.join(sorted(modules))}")

@@ -1,7 +1,7 @@
 """A result comes with its files on every path, readers see their caller's writes, and a run waits for its calls."""
 
-import os
 import json
+import os
 
 import pytest
 from app_support import cluster, daemon, home  # noqa: F401

@@ -44,21 +44,24 @@ with pytest.raises(covey.CommitError, match="the files of vol are kept"), app.ru
     store.call("lost")
     with pytest.raises(covey.CommitError, match="cannot commit the volume vol"):
         store.commit()
+    store.call("lost")
+    pytest.raises(covey.CommitError, covey.Volume("vol").list)
     print("the block has ended")
 """
     done = script(APP + text)
     assert done.stdout == "the block has ended\n" and not apps()
 
 
-def test_a_run_that_cannot_remove_its_apps_warns_that_files_may_be_missing():
+def test_a_run_that_cannot_remove_its_apps_raises_that_files_may_be_missing():
     text = """
 from unittest import mock
+import pytest
 from covey._apps.cluster import Cluster
 with mock.patch.object(Cluster, "remove_apps", side_effect=covey.Error("it is gone", "unreachable")):
-    with app.run():
+    with pytest.raises(covey.CommitError, match="no daemon has confirmed"), app.run():
         store.call("a")
 """
-    assert script(APP + text).stderr.count("may remain, and their volumes may lack files") == 1
+    assert script(APP + text).stderr.count("may remain; use `peerd app remove") == 1
 
 
 def test_a_run_that_cannot_delete_its_state_still_reports_its_losses():

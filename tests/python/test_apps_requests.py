@@ -23,9 +23,12 @@ class Public(pydantic.BaseModel):
 def test_pydantic_converts_the_json_of_a_call_and_its_result():
     limited, usual = fastapi.Query(10, le=100), pydantic.Field(5, gt=0)
 
-    def report(day: datetime.date, count: int = limited, size: int = usual, *more: float) -> list[Public]: ...
+    def report(day: datetime.date, count: int = limited, size: int = usual, *more: float) -> list[Public]:
+        return []
+
     def private(user: Annotated[str, fastapi.Depends(str)]): ...
-    def double(numbers: Annotated[list[int], "counts"]) -> list[Public]: ...
+    def double(numbers: Annotated[list[int], "counts"]) -> list[Public]:
+        return []
 
     own = Types(report, False)
     assert own.bind_json(["2024-02-29"]) == ((datetime.date(2024, 2, 29), 10, 5), {})
@@ -48,7 +51,8 @@ def test_without_pydantic_only_the_types_of_json_are_taken(monkeypatch):
 def test_json_keeps_labels_and_units():
     series = types.SimpleNamespace(tolist=lambda: [2], to_dict=lambda: {"dog": numpy.int64(2)})
     times = numpy.array([5], "datetime64[ns]"), numpy.array([1_500_000_000], "timedelta64[ns]")
-    assert dump_json([numpy.arange(2), numpy.float32(1), series, *times]) == b'[[0, 1], 1.0, {"dog": 2}, ["1970-01-01T00:00:00.000000005"], [1.5]]'
+    assert dump_json([numpy.arange(2), numpy.float32(1), series]) == b'[[0, 1], 1.0, {"dog": 2}]'
+    assert dump_json(times) == b'[["1970-01-01T00:00:00.000000005"], [1.5]]'
     row = dataclasses.make_dataclass("Row", ["vector"], frozen=True)
     assert plain({"rows": [row(numpy.arange(2))]}) == {"rows": [row([0, 1])]}
 

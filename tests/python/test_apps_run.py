@@ -201,7 +201,8 @@ def test_a_secret_from_a_variable_belongs_to_its_run(place, request, tmp_path):
     """
     write("migrate.py", text)
     script("import covey; covey.Secret('DATABASE_URL').set('stored-url')")
-    assert run(sys.executable, "migrate.py", "outer", DATABASE_URL="staging-url").stdout.split() == ["staging-url", "production-url", *["staging-url"] * 2]
+    seen = run(sys.executable, "migrate.py", "outer", DATABASE_URL="staging-url").stdout.split()
+    assert seen == ["staging-url", "production-url", *["staging-url"] * 2]
     assert run(sys.executable, "migrate.py", "plain").stdout == "stored-url\n"
     assert run(sys.executable, "migrate.py", "shared", DATABASE_URL="staging-url").stdout == "stored-url\n"
     assert not [each for each in tmp_path.glob("state/**/*") if b"staging-url" in bytes_in(each)]

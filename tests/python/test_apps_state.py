@@ -117,13 +117,14 @@ def test_a_deployment_is_refused_if_its_functions_would_see_other_values():
         app, parser = covey.App("stored"), argparse.ArgumentParser()
         parser.add_argument("--rate", default="0.1")
         options, TABLE = parser.parse_known_args()[0], numpy.ones(3)
-        SAME = {"a", "b", 3}, pathlib.Path(__file__).parent / "x", os.path.abspath("out"), re.compile("a"), logging.getLogger("own")
+        SAME = {"a", "b", 3}, pathlib.Path(__file__).parent / "x", os.path.abspath("out"), re.compile("a"), logging.getLogger(__name__)
         OWN = time.time(), random.Random(), threading.Lock(), sqlite3.connect(":memory:"), covey.durable.Queue("items"), lambda: 0
+        SECOND, MODE = int(time.time()), os.environ.setdefault("MODE", "usual")
         TEXT = open("data.txt").read()
 
         @app.function(files=["data.txt"])
         def compute(rate=options.rate):
-            return len((TABLE, SAME, OWN)) and TEXT
+            return len((TABLE, SAME, OWN, SECOND)) and os.environ["MODE"] == MODE and TEXT
 
         if __name__ == "__main__":
             if "--change" in sys.argv:
@@ -163,7 +164,7 @@ def test_environment_variables_reach_local_replicas_and_raise_elsewhere(tmp_path
                 show(read)
     """
     write("app.py", text)
-    given, alone = {"MODEL": "private", "TZ": "ABC-3", "GIVEN": "other"}, {"XDG_CONFIG_HOME": str(tmp_path / "nobody")}
+    given, alone = {"MODEL": "private", "TZ": "ABC-3", "GIVEN": "other", "PORT": "1"}, {"XDG_CONFIG_HOME": str(tmp_path / "nobody")}
     assert run(sys.executable, "app.py", "run", **given, **alone).stdout.split() == ["private", "private", "ABC", "meant", "small"]
     assert run(sys.executable, "app.py", "run", **given).stdout.split() == ["raises", "raises", "ABC", "meant", "small"]
     assert run(sys.executable, "app.py", "deploy", **given).stdout.split()[:2] == ["raises", "raises"]

@@ -8,14 +8,15 @@ nlohmann::json run_values::change(const std::string& run, const function_request
     constexpr std::size_t max_bytes = std::size_t{2} << 30, overhead = 256;
     const auto now = std::chrono::steady_clock::now();
     const std::lock_guard lock(m_mutex);
-    std::erase_if(m_runs, [now](const auto& each) { return each.second.texts.empty() || now - each.second.used > std::chrono::minutes(10); });
+    std::erase_if(m_runs,
+                  [now](const auto& each) { return each.second.texts.empty() || now - each.second.used > std::chrono::minutes(10); });
     kept& own = m_runs[run];
     own.used = now;
     if (request.at("verb") == "keep") {
         const std::string &key = request.at("key"), &text = request.at("text");
         const std::size_t size = key.size() + text.size() + overhead;
         std::size_t all = size;
-        for (const auto& each : m_runs) all += each.second.bytes;
+        for (const auto& [name, each] : m_runs) all += owner_in(name) == owner_in(run) ? each.bytes : 0;
         if (all > max_bytes) return false;
         if (own.texts.emplace(key, text).second) own.bytes += size;
         return true;

@@ -10,7 +10,7 @@
 
 namespace peerd {
 
-/// Thread-safe. It forgets those of a script that has been silent for ten minutes.
+/// Thread-safe. It keeps up to 2 GiB for each owner, and forgets those of a script that has been silent for ten minutes.
 class run_values {
 public:
     /// Takes a request of the script: `keep` with `key` and `text`, or `retain` with `keys`, which drops all others and returns the missing ones.

@@ -296,8 +296,9 @@ void add_apps(command_line& line) {
     add_mesh_options(list, listed, "a JSON array");
     add_scale_command(line, group);
     add_rollback_command(line, group);
-    for (const auto& [command, options] : {line.add<app_options>(group, "logs", "Print an app's latest output", run_app_logs),
-                                           line.add<app_options>(group, "remove", "Stop an app, or all functions of a covey.App, and free its port", run_app_remove)}) {
+    for (const auto& [command, options] :
+         {line.add<app_options>(group, "logs", "Print an app's latest output", run_app_logs),
+          line.add<app_options>(group, "remove", "Stop an app, or all functions of a covey.App, and free its port", run_app_remove)}) {
         command.add_option("name", options.name, "Name of the app")->required()->check(check_by(check_record_name));
         add_mesh_options(command, options.job.mesh);
     }

@@ -25,7 +25,9 @@ covey::task<void> job_volumes::refuse_start(const job_spec& spec, no_room cause)
     const record_store& records = m_jobs.records();
     const std::vector<covey::member> daemons = records.daemons();
     for (const covey::member& each : daemons) {
-        const auto has_label = [&each](const auto& wanted) { return wanted.first.ends_with('>') || each.label(wanted.first) == wanted.second; };
+        const auto has_label = [&each](const auto& wanted) {
+            return wanted.first.ends_with('>') || each.label(wanted.first) == wanted.second;
+        };
         const daemon_id id = daemon_id_of(each);
         if (id == records.id() || spec.settings.replica.is_local || spec.settings.progress.refused_at_ms.contains(id) ||
             !std::ranges::all_of(spec.where, has_label))

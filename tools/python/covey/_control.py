@@ -165,9 +165,10 @@ class Client:
     def apps(self) -> set[str]:
         return {each["name"] for each in self._ask("app.list")}
 
-    def function_loads(self) -> dict[str, float]:
-        """Returns the requests in progress of each app that is a Python function."""
-        return {each["name"]: each["load"] for each in self._ask("app.list") if os.path.basename(each["program"]) == "covey-sidecar"}
+    def functions(self) -> dict[str, set[int]]:
+        """Returns the process ids of the replicas of each app that is a Python function."""
+        own = [each for each in self._ask("app.list") if os.path.basename(each["program"]) == "covey-sidecar"]
+        return {app["name"]: {each["pid"] for each in app["replicas"] if each["pid"] and each["state"] != "ended"} for app in own}
 
     def wait_for_app(self, name: str, state: str, timeout: float | None = None) -> None:
         """The state is one of `peerd app list`, or "absent". Raises TimedOutError."""

@@ -339,7 +339,8 @@ class App:
 
         Raises:
             covey.DeploymentError: A secret is missing, an image cannot be built, or a function does not start or would see other values
-                than in this script. All keep their old builds. If only a schedule cannot be added, the new builds stay, and the message says so.
+                than in this script. All keep their old builds. If only a schedule cannot be added, the new builds stay, and the
+                message says so.
         """
         end_if_loading()
         from .deployment import deploy

@@ -51,7 +51,8 @@ def _is_deliberate(error: BaseException) -> bool:
         last = last.tb_next
     if last is None or not (file := last.tb_frame.f_code.co_filename).startswith(f"{host.this.folder}/"):
         return False
-    return "/site-packages/" not in file and os.path.isfile(file) and dis.opname[last.tb_frame.f_code.co_code[last.tb_lasti]] == "RAISE_VARARGS"
+    is_raise = dis.opname[last.tb_frame.f_code.co_code[last.tb_lasti]] == "RAISE_VARARGS"
+    return is_raise and "/site-packages/" not in file and os.path.isfile(file)
 
 
 class Calls:
@@ -87,8 +88,6 @@ class Calls:
             bound = handler.signature.bind(*args, **kwargs)
             work.args, work.kwargs, work.context = bound.args, bound.kwargs, getattr(overrides, "context", {})
             context.catch_up(work.context.get("marks", {}))
-            if self.workers.received is not None:
-                work.values = work.context.get("values", {}).get(host.this.app, self.workers.received.first)
             if overrides:
                 work.policy = dataclasses.replace(self.policy, **overrides)
             if "retry_on" in overrides:

@@ -62,7 +62,7 @@ def _item_of(hint: Any) -> Any:
 
 
 class Types:
-    """Those of one function. A batched one takes and returns one item of its lists. Raises NameError for an annotation that is undefined."""
+    """Those of one function. A batched one takes and returns one item of its lists. Raises NameError for an undefined annotation."""
 
     def __init__(self, function: Callable[..., Any], is_batched: bool) -> None:
         signature, hints = inspect.signature(function), typing.get_type_hints(function, include_extras=True)
@@ -136,4 +136,5 @@ def _with_hint(parameter: inspect.Parameter, hint: Any) -> inspect.Parameter:
     if not _is_field(field := parameter.default) or type(field).__module__ != "pydantic.fields":
         return parameter.replace(annotation=hint)
     hint = typing.Annotated[(Any if hint is parameter.empty else hint, *field.metadata)] if field.metadata else hint
-    return parameter.replace(annotation=hint, default=parameter.empty if field.is_required() else field.get_default(call_default_factory=True))
+    default = parameter.empty if field.is_required() else field.get_default(call_default_factory=True)
+    return parameter.replace(annotation=hint, default=default)

@@ -68,7 +68,8 @@ def _image_of(definition: Definition) -> Image:
 
 def _where_all_fit(definition: Definition) -> dict[str, str]:
     """Returns its labels. The functions that share a folder run on one machine, which must have what each of them needs."""
-    group, where, own = [definition], {}, definition.needs.counts | definition.needs.pairs["resource"]
+    group, own = [definition], definition.needs.counts | definition.needs.pairs["resource"]
+    where: dict[str, str] = {}
     sizes: dict[str, int] = {}
     for member in group:
         group += [each for each in member.app._definitions.values() if each not in group and each.needs.shares_folder_with(member.needs)]
@@ -102,7 +103,7 @@ class _Plan:
             "serving": {name: getattr(serving, name) for name in _SERVING_FACTS},
             "policy": {name: getattr(policy, name) for name in ("timeout", "retries", "retry_delay")},
             "values": self.entry,
-            "withheld": [] if self._is_run else list(self.values.environment().withheld),
+            "withheld": [] if self._is_run else sorted(self.values.environment().withheld),
             "volumes": [each.partition("/")[0].partition("@")[0] for each in needs.volumes.values()],
             "followed_volumes": sorted(needs.followed_volumes()),
             "written_volumes": sorted(needs.written_volumes()),
@@ -208,7 +209,8 @@ def _compare_values(plans: Sequence[_Plan], is_run: bool) -> None:
         for values, titles in differing:
             with _blaming(values.definition):
                 cause = f"a deployment stores no values, and importing {values.definition.file} does not give the script's {titles}"
-                raise error_for("bad_argument", cause, "set that at the top level of the file, or pass it with env, secrets, files or an argument")
+                advice = "set that at the top level of the file, or pass it with env, secrets, files or an argument"
+                raise error_for("bad_argument", cause, advice)
 
 
 def _prepared(
@@ -221,7 +223,8 @@ def _prepared(
     for each in definitions:
         with _blaming(each):
             folder = code.folder_of(each.module, each.path)
-            own = {name: os.environ[name] for name in each.needs.secrets if is_run and name in os.environ and (is_isolated or name not in stored)}
+            names = [name for name in each.needs.secrets if is_run and (is_isolated or name not in stored)]
+            own = {name: os.environ[name] for name in names if name in os.environ}
             plans.append(_Plan(each, prefix, folder, own, cluster.is_own))
             plans[-1].check(cluster, stored)
             if not is_run and not each.needs.image._options():
@@ -357,8 +360,9 @@ class Run:
         try:
             losses = lost + self._remove(own)
         except Error as obstacle:
-            losses = lost
-            warn(f"the apps {self._prefix}.* may remain, and their volumes may lack files; use `peerd app remove`. {obstacle}")
+            warn(f"the apps {self._prefix}.* may remain; use `peerd app remove {self._prefix}`. {obstacle}")
+            writers = [route for plan, route in self._started.values() if plan.definition.needs.written_volumes()]
+            losses = [(each, Loss("unconfirmed", "no daemon has confirmed the last commit of its volumes")) for each in writers]
         self._values.close()
         if not has_succeeded or losses:
             warn_once(self._failures)
@@ -411,8 +415,11 @@ def _remove_functions(cluster: Cluster, names: Sequence[str]) -> None:
     give_up = time.monotonic() + _DRAIN_S
     for name in names:
         print(f"covey: removing {name}, which is no longer defined, once its calls have ended", file=sys.stderr, flush=True)
-        while (cluster.function_loads().get(name) or _count_spawned(cluster, name)) and time.monotonic() < give_up:
-            time.sleep(0.2)
+        running = cluster.functions().get(name, set())
+        with contextlib.suppress(Error):  # its removal reports a failed commit
+            cluster.commit("app.reload", name)  # each replica finishes its calls and ends, however many more arrive
+        while (running & cluster.functions().get(name, set()) or _count_spawned(cluster, name)) and time.monotonic() < give_up:
+            time.sleep(0.1)
     report_losses((Route(name), each) for name, some in zip(names, cluster.remove_apps(names), strict=True) for each in some)
 
 
@@ -423,7 +430,7 @@ def deploy(cluster: Cluster, app: str, definitions: Sequence[Definition], dry_ru
         if dry_run:
             checked = zip(plans, _start(cluster, plans, dry_run=True), strict=True)
             return [item | {"app": plan.name} for plan, each in checked for item in each["sent"]]
-        gone = sorted(each for each in cluster.function_loads().keys() - {plan.name for plan in plans} if each.rpartition(".")[0] == app)
+        gone = sorted(each for each in cluster.functions().keys() - {plan.name for plan in plans} if each.rpartition(".")[0] == app)
         old_schedules, key = cluster.schedules(), cluster.functions_key()
         failures = show_notes(cluster, app, shows_warnings=False)  # those are about the old builds
         started = _start(cluster, plans)

@@ -136,5 +136,5 @@ def submit(
         "working-dir": None if working_dir is None else os.fspath(working_dir),
         "time-limit": None if time_limit is None else check_seconds("time_limit", time_limit),
     }
-    commit_calls(only_warns=True)
+    commit_calls()
     return Job(shared_cluster("submit a job").submit(Program(options, [os.fspath(each) for each in command])))

@@ -89,15 +89,16 @@ class Needs:
 
     def followed_volumes(self) -> set[str]:
         """Returns those that it only reads, without a fixed version."""
-        return self.latest_volumes() & {each.partition("/")[0].partition("@")[0] for path, each in self.volumes.items() if path.endswith(":ro")}
+        names = [each.partition("/")[0].removesuffix("@latest") for path, each in self.volumes.items() if path.endswith(":ro")]
+        return {each for each in names if "@" not in each}
+
+    def _attached_folders(self) -> list[str]:
+        sources = [each for path, each in self.volumes.items() if not path.endswith((":ro", ":shared"))]
+        return [os.path.normpath(each.replace("@latest", "")) + "/" for each in sources]
 
     def shares_folder_with(self, other: "Needs") -> bool:
         """Returns whether both write one folder, which is on one machine."""
-        mine, theirs = (
-            [f"{os.path.normpath(source.replace('@latest', ''))}/" for path, source in each.volumes.items() if not path.endswith((":ro", ":shared"))]
-            for each in (self, other)
-        )
-        return any(first.startswith(second) or second.startswith(first) for first in mine for second in theirs)
+        return any(a.startswith(b) or b.startswith(a) for a in self._attached_folders() for b in other._attached_folders())
 
     def options(self, is_app: bool) -> Options:
         """Returns all but that for the files."""

@@ -109,7 +109,7 @@ def _load(module: str, file: str, app: str, names: list[str]) -> list[Definition
 
 def _compare(module: str, file: str, top: str) -> None:
     """Runs on the script's machine, and writes the fingerprints of what an import gives."""
-    app, wanted, folders, withheld, arguments = pickle.loads(Path(top, "asked").read_bytes())
+    app, wanted, folders, script, withheld, arguments = pickle.loads(Path(top, "asked").read_bytes())
     sys.argv, replica_prefixes[app], folders = [file, *arguments], app, [os.getcwd(), *folders]
     _environment.note_start(None, ())
     _environment.apply(_environment.Variables(withheld=withheld))
@@ -121,7 +121,7 @@ def _compare(module: str, file: str, top: str) -> None:
             if None not in place or place[0] in sys.modules or place[0].partition(".")[0] in packages:
                 found[-1][-1] = ["", ""]
                 with contextlib.suppress(Exception):
-                    found[-1][-1] = fingerprint_of(read(place, definition.value), folders)
+                    found[-1][-1] = fingerprint_of(read(place, definition.value), folders, script)
     Path(top, "found").write_text(json.dumps(found))
     os._exit(0)  # the file may have started threads
 
@@ -131,12 +131,12 @@ def _run_replica(is_run: bool, module: str, file: str, app: str, name: str, pref
         os.environ["CUDA_VISIBLE_DEVICES"] = ""  # a local app would see all of its gateway's
     sys.argv, replica_prefixes[app], this = [file], prefix, host.this
     this.log, this.folder, this.app, this.is_isolated = os.dup(2), os.getcwd(), start["name"], start["is_isolated"]
-    this.volumes, this.written_volumes, this.followed_volumes = set(start["volumes"]), start["written_volumes"], set(start["followed_volumes"])
+    this.volumes, this.followed_volumes = set(start["volumes"]), set(start["followed_volumes"])
+    this.written_volumes = start["written_volumes"]
     this.function, this.run_prefix = (f"{prefix}.{name}", f"{prefix}." if is_run else "")
     atexit.register(_flush_last)  # the first runs last
-    if (received := Received(start["values"]) if is_run else None) is None:
-        _environment.note_start(None, ())
-        _environment.apply(_environment.Variables(withheld=dict.fromkeys(start["withheld"], (-1, False))))
+    _environment.note_start(None, ())
+    received = Received(start["values"]) if is_run else None
     output = Output() if is_run else None
     try:
         (definition,) = _load(module, file, app, [name])
@@ -147,6 +147,8 @@ def _run_replica(is_run: bool, module: str, file: str, app: str, name: str, pref
         if received is not None:
             received.function, received.has_siblings = definition.value, serving.replicas > 1
             received.use(received.first)
+        else:  # the deployment has tried the import, with the checksums that are not stored
+            _environment.apply(_environment.Variables(withheld=dict.fromkeys(start["withheld"], (-1, False))))
         if output is None and serving.schedule is not None:
             output = Output()
         if serving.server:

@@ -11,10 +11,12 @@ import json
 import os
 import pickle
 import shutil
+import signal
 import subprocess
 import sys
 import tempfile
 import threading
+import time
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -22,6 +24,7 @@ from typing import TYPE_CHECKING, Any
 from .. import _environment
 from .._control import Client
 from .._exceptions import Error, ResourceError
+from .loading import main_name
 from .received import Entry
 from .sources import RUNTIME, root_of
 from .values import sign
@@ -48,16 +51,14 @@ class Values:
 
     def environment(self) -> _environment.Variables:
         needs, own = self.definition.needs, _environment.describe_own()
-        for name in (*needs.pairs["env"], *needs.secrets):
+        for name in (*needs.pairs["env"], *needs.secrets, "PORT"):
             own.pop(name.rpartition("~")[2], None)
-        if not self._is_run:
-            return _environment.Variables(withheld=dict.fromkeys(sorted(own), (-1, False)))  # not even a checksum is stored
-        sent = {name: os.environ.get(name) for name in own if self._is_local or name == "TZ"}
+        sent = {name: os.environ.get(name) for name in own if self._is_run and (self._is_local or name == "TZ")}
         return _environment.Variables(sent, {name: each for name, each in own.items() if name not in sent})
 
     def differs(self, place: Place) -> bool:
         imported = self.imported.get(place, [])
-        return imported is not None and imported != fingerprint_of(self.reach.variables[place].value, self.folders)
+        return imported is not None and imported != fingerprint_of(self.reach.variables[place].value, self.folders, main_name())
 
     def is_current(self) -> bool:
         return self._process == (os.environ._data, sys.argv) and self.reach.is_current()  # type: ignore[attr-defined]
@@ -80,22 +81,25 @@ class Values:
         definition, environment = self.definition, self.environment()
         wanted = [(each.definition.name, list(each.reach.variables), sorted(each.reach.packages)) for each in others]
         variables = {name: each for name, each in os.environ.items() if name not in environment.withheld and not name.startswith("COVEY_")}
-        variables |= {name: each for name, each in os.environ.items() if name in definition.needs.secrets}
         with tempfile.TemporaryDirectory(prefix="covey-", ignore_cleanup_errors=True) as top:
             folder = shutil.copytree(code, Path(top, "files"))
             mounts = [path.partition(":")[0] for path in definition.needs.volumes]
             for source, inside in (*files, *((Path(each).absolute(), each) for each in mounts if os.path.exists(each))):
                 with contextlib.suppress(OSError):
-                    _link(source, folder / inside)
-            asked = definition.app.name, wanted, self.folders, environment.withheld, sys.argv[1:] if self._is_run else []
+                    _link(source, folder / inside, folder)
+            asked = definition.app.name, wanted, self.folders, main_name(), environment.withheld, sys.argv[1:] if self._is_run else []
             Path(top, "asked").write_bytes(pickle.dumps(asked))
             words = json.dumps(["compare", definition.module, definition.file, top])
             variables |= {"COVEY_APP": "", "COVEY_APPS_FILE": ""}  # so that it has no login
             with open(f"{top}/log", "w+", errors="replace") as log:
-                streams: dict[str, Any] = {"stdin": subprocess.DEVNULL, "stdout": subprocess.DEVNULL, "stderr": log}
-                with contextlib.suppress(subprocess.TimeoutExpired):
-                    limit = definition.serving.start_timeout
-                    subprocess.run([sys.executable, RUNTIME, words], cwd=folder, env=variables, timeout=limit, check=False, **streams)
+                streams: dict[str, Any] = {"stdin": subprocess.DEVNULL, "stdout": subprocess.DEVNULL, "stderr": log, "env": variables}
+                with subprocess.Popen([sys.executable, RUNTIME, words], cwd=folder, start_new_session=True, **streams) as child:
+                    try:
+                        with contextlib.suppress(subprocess.TimeoutExpired):
+                            child.communicate(timeout=definition.serving.start_timeout)
+                    finally:
+                        with contextlib.suppress(ProcessLookupError):
+                            os.killpg(child.pid, signal.SIGKILL)  # with what the import has started
                 if not os.path.exists(f"{top}/found"):
                     cause = Path(log.name).read_text(errors="replace")[-4000:].rstrip() or "it has not ended within start_timeout"
                     raise Error(f"its replicas cannot import {definition.file}:\n{cause}", "bad_argument")
@@ -103,13 +107,14 @@ class Values:
         return [dict(zip(places, some, strict=True)) for (_, places, _), some in zip(wanted, found, strict=True)]
 
 
-def _link(source: Path, target: Path) -> None:
+def _link(source: Path, target: Path, top: Path) -> None:
+    if not target.resolve().is_relative_to(top.resolve()):  # it is the user's own already
+        return
     target.parent.mkdir(parents=True, exist_ok=True)
     if not target.exists():
         target.symlink_to(source)
-    elif source.is_dir() and not target.samefile(source):
-        for each in source.iterdir():
-            _link(each, target / each.name)
+    for each in source.iterdir() if source.is_dir() and not target.is_symlink() else ():
+        _link(each, target / each.name, top)
 
 
 def compare(all_values: Sequence[Values], code: Path, files: Sequence[tuple[Path, str]], is_run: bool) -> Iterator[tuple[Values, str]]:
@@ -118,6 +123,7 @@ def compare(all_values: Sequence[Values], code: Path, files: Sequence[tuple[Path
         each.imported = imported
     differing = [] if is_run else [[place for place in each.reach.variables if each.differs(place)] for each in all_values]
     if any(differing):
+        time.sleep(1)  # so that a time in whole seconds differs too
         for each, places, again in zip(all_values, differing, all_values[0].import_anew(all_values, code, files), strict=True):
             if titles := [each.reach.variables[place].title for place in places if again[place] == each.imported[place]]:
                 yield each, ", ".join(titles)
@@ -178,12 +184,14 @@ class Store:
                 for count, key in enumerate([each for each in reversed(self._parts) if each not in needed]):
                     if (size := size + len(self._parts[key])) > _MAX_OLD_BYTES or count >= _MAX_OLD_PARTS:
                         del self._parts[key]
-                with contextlib.suppress(Error):  # the next round repairs it
-                    for key in set().union(*self._ask(verb="retain", keys=" ".join(self._parts))):
-                        self._ask(verb="keep", key=key, text=self._parts[key])
+                parts = self._parts.copy()
+            with contextlib.suppress(Error):  # the next round repairs it, and restores a part that was added meanwhile
+                for key in set().union(*self._ask(verb="retain", keys=" ".join(parts))):
+                    self._ask(verb="keep", key=key, text=parts[key])
 
     def close(self) -> None:
         self._has_ended.set()
-        with self._mutex, contextlib.suppress(Error):  # daemons forget them anyway
-            self._parts.clear()
+        if self._renewing.ident is not None:
+            self._renewing.join()
+        with contextlib.suppress(Error):  # daemons forget them anyway
             self._ask(verb="retain", keys="")

@@ -36,8 +36,8 @@ class Volume:
     def __repr__(self) -> str:
         return f"covey.Volume({self.name!r})"
 
-    def _cluster(self) -> Cluster:
-        commit_calls(self.name.removesuffix("@latest"), only_warns=True)  # the operation may be the one that frees space
+    def _cluster(self, frees_space: bool = False) -> Cluster:
+        commit_calls(self.name.removesuffix("@latest"), only_warns=frees_space)
         return any_cluster(f"use the volume {self.name}")
 
     def commit(self) -> None:
@@ -91,12 +91,12 @@ class Volume:
         """Deletes a file or folder. It waits for the jobs that write the volume, and apps stop meanwhile."""
         if not path.strip("/."):
             raise ValueError("remove needs the path of a file or folder; delete() deletes the whole volume")
-        self._cluster().remove_files(self.name, path)
+        self._cluster(frees_space=True).remove_files(self.name, path)
         note_write(self.name)
 
     def delete(self) -> None:
         """Deletes the volume with all its versions, unless a job, schedule or app uses it."""
-        self._cluster().remove_files(self.name, None)
+        self._cluster(frees_space=True).remove_files(self.name, None)
 
 
 class Secret:

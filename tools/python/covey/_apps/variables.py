@@ -105,8 +105,9 @@ class _Digest(pickle.Pickler):
             return NotImplemented
         if _is_code(value):
             self.code.append(value)
-            is_local = value is not self._root and inspect.isfunction(value) and "<" in value.__qualname__ and is_users(value.__module__)
-            return str, _name_of(value), [value.__defaults__, *(_member(each, "cell_contents") for each in value.__closure__ or ())] if is_local else None
+            if value is self._root or not inspect.isfunction(value) or "<" not in value.__qualname__ or not is_users(value.__module__):
+                return str, _name_of(value)
+            return str, _name_of(value), [value.__defaults__, *(_member(each, "cell_contents") for each in value.__closure__ or ())]
         if type(value).__module__ in ("covey.durable", "covey._apps.app"):  # the rest describes its process
             return str, (value.name, vars(value).get("_location"))
         return self.reduce_other(value)
@@ -120,10 +121,13 @@ class _Digest(pickle.Pickler):
 
 
 class _Fingerprint(_Digest):
-    """Is the same in every process, whichever of the `folders` its files are in. It gives up at what cannot be pickled."""
+    """Is the same in every process, whichever of the `folders` its files are in, and whether its module is the script.
 
-    def __init__(self, value: Any, folders: Sequence[str]) -> None:
-        self._folders = folders
+    It gives up at what cannot be pickled.
+    """
+
+    def __init__(self, value: Any, folders: Sequence[str], script: str) -> None:
+        self._folders, self._script = folders, script
         super().__init__(value)
 
     def reduce_other(self, value: Any) -> Any:
@@ -131,9 +135,10 @@ class _Fingerprint(_Digest):
 
     def persistent_id(self, value: Any) -> bytes | None:
         if type(value) is str or issubclass(type(value), os.PathLike):
-            return functools.reduce(lambda text, folder: text.replace(folder, "."), self._folders, str(value)).encode(errors="surrogatepass")
+            text = functools.reduce(lambda text, folder: text.replace(folder, "."), self._folders, str(value))
+            return text.replace("__main__", self._script).encode(errors="surrogatepass")
         if type(value) in (set, frozenset):
-            return "".join(sorted(_Fingerprint(each, self._folders).text for each in value)).encode()
+            return "".join(sorted(_Fingerprint(each, self._folders, self._script).text for each in value)).encode()
         return None
 
 
@@ -144,11 +149,11 @@ def _describe(value: Any, whole: Any, is_original: bool) -> Any:
     return Describer(whole, lambda _: True, is_foreign).describe(value, is_original)
 
 
-def fingerprint_of(value: Any, folders: Sequence[str]) -> list[str]:
+def fingerprint_of(value: Any, folders: Sequence[str], script: str) -> list[str]:
     """Returns its type, and a digest. Of a library's object that cannot be pickled, only the public settings count."""
 
     def whole(each: Any, _: bool) -> str:
-        if not (found := _Fingerprint(each, folders)).is_whole:
+        if not (found := _Fingerprint(each, folders, script)).is_whole:
             raise TypeError
         return found.text
 
@@ -215,7 +220,8 @@ class Reach:
 
     def _add_global(self, module: Any, name: str) -> None:
         if not name.startswith("__"):
-            self._add((_imported_name(module.__name__), name), module, name if module.__name__ == self._home else f"{module.__name__}.{name}")
+            title = name if module.__name__ == self._home else f"{module.__name__}.{name}"
+            self._add((_imported_name(module.__name__), name), module, title)
 
     def _visit(self, code: Any, place: Place) -> None:
         """Without a place, only the globals that it names count."""

@@ -34,19 +34,29 @@ from .values import MAX_BODY_BYTES
 from .work import Handler, Work
 
 _LISTS = (list, tuple, set, frozenset, Sequence)
+_DEFAULT_TYPES = ("", "application/x-www-form-urlencoded", "text/plain")
 _MAX_THREADS = 4096
 _disconnect: contextvars.ContextVar["asyncio.Future[Any]"] = contextvars.ContextVar("covey.disconnect")
 
 
-class _Json(JSONResponse):
-    def render(self, content: Any) -> bytes:
-        return pydantic_core.to_json(content, inf_nan_mode="null")
+def _dump(content: Any) -> bytes:
+    return bytes(pydantic_core.to_json(content, inf_nan_mode="null"))
+
+
+def _marked(hint: Any, *marks: Any) -> Any:
+    annotated: Any = typing.Annotated
+    return annotated[(Any if hint is inspect.Parameter.empty else hint, *marks)]
+
+
+class _Json(JSONResponse):  # type: ignore[misc]
+    render = staticmethod(_dump)
 
 
 async def _refuse(request: Any, error: Any) -> Response:
     """Adds the text `error` to FastAPI's `detail`."""
     if isinstance(error, RequestValidationError):
-        return _Json({"detail": jsonable_encoder(error.errors()), "error": describe_errors(error.errors())}, 400)
+        detail = jsonable_encoder(error.errors(), custom_encoder={bytes: lambda data: data.decode(errors="replace")})
+        return _Json({"detail": detail, "error": describe_errors(error.errors())}, 400)
     if error.status_code < 400:
         return await http_exception_handler(request, error)
     return _Json({"detail": error.detail, "error": str(error.detail)}, error.status_code, error.headers)
@@ -76,11 +86,11 @@ class _Endpoint:
         for alias in (*in_query, *in_body):
             field = self._query.get(alias) or self._body[alias]
             place = fastapi.Query(alias=alias) if alias in in_query else fastapi.Body(alias=alias, embed=True)
-            hint = typing.Annotated[(field.field_info.annotation, *field.field_info.metadata, place)]  # type: ignore[valid-type]
+            hint = _marked(field.field_info.annotation, *field.field_info.metadata, place)
             default = inspect.Parameter.empty if field.field_info.is_required() else field.get_default()
             parameters[field.name] = parameters[field.name].replace(annotation=hint, default=default)
         for name, each in parameters.items() if self._handler.max_size else ():
-            parameters[name] = each.replace(annotation=typing.Annotated[Any if each.annotation is each.empty else each.annotation, fastapi.Body()])
+            parameters[name] = each.replace(annotation=_marked(each.annotation, fastapi.Body()))
 
         async def endpoint(**arguments: Any) -> Any:
             return await self._call(arguments)
@@ -114,10 +124,10 @@ class _Endpoint:
         others = {name: each for name, each in self._body.items() if name not in in_query}
         is_raw = not self._handler.max_size and [each.field_info.annotation for each in others.values()] in ([bytes], [str])
         kind = Headers(scope=scope).get("content-type", "").partition(";")[0]
-        if data and not self._is_form and (kind == "application/json" or (kind in ("", "application/x-www-form-urlencoded", "text/plain") and not is_raw)):
+        if data and not self._is_form and (kind == "application/json" or (kind in _DEFAULT_TYPES and not is_raw)):
             with contextlib.suppress(ValueError, RecursionError):
-                body = json.loads(data)
-                scope["headers"] = [*(each for each in scope["headers"] if each[0] != b"content-type"), (b"content-type", b"application/json")]
+                body, headers = json.loads(data), [each for each in scope["headers"] if each[0] != b"content-type"]
+                scope["headers"] = [*headers, (b"content-type", b"application/json")]
         in_query = () if self._is_form or self._handler.max_size else in_query
         in_body = self._names_in_body(body, others, query)
         if in_query and len(others) == 1 and isinstance(body, dict) and body.keys() <= self._query.keys() | others.keys():
@@ -128,7 +138,7 @@ class _Endpoint:
 
     async def _call(self, arguments: dict[str, Any]) -> Any:
         """Runs the function as any other call, in its turn and with its timeout."""
-        calls, types, disconnect, kinds = self._calls, self._types, _disconnect.get(), []
+        calls, types, disconnect, kinds = self._calls, self._types, _disconnect.get(), list[str]()
         copied = {each.name for each in (*self._query.values(), *self._body.values())} if calls.policy.retry_on else ()
 
         def encode(value: Any, error: BaseException | None) -> dict[str, Any]:
@@ -142,7 +152,7 @@ class _Endpoint:
             kinds[:] = kinds or [text or ("application/octet-stream" if isinstance(item, bytes) else "application/x-ndjson")]
             if isinstance(item, str | bytes):
                 return item.encode() if isinstance(item, str) else item
-            return pydantic_core.to_json(jsonable_encoder(types.shape(item)), inf_nan_mode="null") + b"\n"
+            return _dump(jsonable_encoder(types.shape(item))) + b"\n"
 
         def prepare() -> Work:
             own = {name: copy.deepcopy(each) if name in copied else each for name, each in arguments.items()}
@@ -188,7 +198,8 @@ class _Relayed(Request):
 
     def __init__(self, server: "WebServer", scope: dict[str, Any], send: Any, disconnect: "asyncio.Future[Any]") -> None:
         self.server, self._loop, self._send_message, self._disconnect = server, server.loop, send, disconnect
-        self.command, self.path, self.headers = scope["method"], f"{scope['path']}?{scope['query_string'].decode('latin-1')}", Headers(scope=scope)
+        self.command, self.headers = scope["method"], Headers(scope=scope)
+        self.path = f"{scope['path']}?{scope['query_string'].decode('latin-1')}"
         self.reply: Response | None = JSONResponse({"error": "the replica has ended"}, 502)
 
     def has_left(self) -> bool:
@@ -231,9 +242,9 @@ class WebServer(Server):
         async def receive_again() -> Any:
             return unread.pop() if unread else await asyncio.shield(disconnect)
 
-        data, message = bytearray(), {"more_body": True}
+        data, message = bytearray(), dict[str, Any](more_body=True)
         while message.get("more_body") and len(data) <= MAX_BODY_BYTES:
-            data += (message := await receive()).get("body", b"")  # type: ignore[arg-type]
+            data += (message := await receive()).get("body", b"")
         if message.get("type") == "http.disconnect":
             return
         unread, disconnect = [{"type": "http.request", "body": (body := bytes(data))}], asyncio.ensure_future(receive())

@@ -46,7 +46,7 @@ class Work:
     items: Channel | None = None  # without one, a generator's result is a list
     encode_item: Callable[[Any], bytes] = bytes
     context: dict[str, Any] = dataclasses.field(default_factory=dict)
-    values: str = ""  # in a run, the script's entry that it needs; empty for any
+    values: str = ""  # in a run, the script's entry that it needs
     outcome: Outcome | None = None  # stays None if it is interrupted
     may_repeat: bool = False
     is_started: bool = False

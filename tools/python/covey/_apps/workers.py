@@ -34,9 +34,11 @@ def report_replacement(cuda_error: str) -> None:
 class Workers:
     """With a concurrency of 1, calls run on the main thread, where a signal can interrupt them. Coroutines share one event loop."""
 
-    def __init__(self, concurrency: int, loop: Loop, instances: Instances | None, start_timeout: float, received: Received | None = None) -> None:
+    def __init__(
+        self, concurrency: int, loop: Loop, instances: Instances | None, start_timeout: float, received: Received | None = None
+    ) -> None:
         self._concurrency, self._loop, self.instances = concurrency, loop, instances
-        self._start_timeout, self.received = start_timeout, received
+        self._start_timeout, self._received = start_timeout, received
         self._waiting: collections.deque[Work] = collections.deque()
         self._changed = threading.Condition()
         self._gathering = threading.Lock()  # or each thread would begin a batch of its own
@@ -54,6 +56,7 @@ class Workers:
     def add(self, work: Work) -> None:
         with self._changed:
             self.has_had_work = True
+            work.values = work.context.get("values", {}).get(host.this.app, self._received.first) if self._received else ""
             work.arrived = time.monotonic()
             self._waiting.append(work)
             if self._is_spoiled or self.is_stopping:
@@ -114,7 +117,8 @@ class Workers:
         with self._changed:
             awaited = {link[2] for each in self._waiting for link in each.context.get("chain", ())}
             is_blocked = sum(each.id in awaited for each in self._running()) == self._concurrency
-        return is_blocked if host.this.capacity == self._concurrency else time.time() - work.context["sent_at"] > self._start_timeout
+        waited: float = time.time() - work.context["sent_at"]
+        return is_blocked if host.this.capacity == self._concurrency else waited > self._start_timeout
 
     def cancel(self, work: Work) -> None:
         """A batch, or a plain function beside others, runs to its end. A generator ends at its next item at the latest."""
@@ -204,8 +208,8 @@ class Workers:
         with self._gathering, self._changed:
             while not self.is_stopping:
                 left = 1.0  # a signal that another thread has received is handled only when the main one wakes
-                in_use = {each.batch[0].values for each in self._running()} - {""} if self._concurrency > 1 else set()
-                if first := next((each for each in self._waiting if not each.values or in_use <= {each.values}), None):
+                in_use = {each.batch[0].values for each in self._running()} if self._concurrency > 1 else set()
+                if first := next((each for each in self._waiting if in_use <= {each.values}), None):
                     size = first.handler.max_size
                     batch = [each for each in self._waiting if each.shares_batch_with(first)][:size] if size else [first]
                     left = first.arrived + first.handler.max_wait - time.monotonic()
@@ -222,8 +226,8 @@ class Workers:
         """Returns the calls that their timeout has not ended."""
         batch, first = execution.batch, execution.batch[0]
         try:
-            if self.received is not None and first.values:
-                self.received.use(first.values)
+            if self._received is not None:
+                self._received.use(first.values)
             with context.running(first.context, (host.this.app, host.this.capacity, execution.id), self._concurrency == 1):
                 if self.instances is None:
                     values = self._invoke(execution, first.handler.function)

@@ -105,10 +105,10 @@ def _read_study(document: Mapping[str, Any], choices: Choices) -> Study:
     return Study(document["metrics"], trials, best, front, checkpoint, document["importance"])
 
 
-def _withheld_variables(options: Mapping[str, Any]) -> _environment.Variables:
+def describe_own_variables(options: Mapping[str, Any]) -> _environment.Variables:
     """On a cluster, a trial raises as a task does if it reads a variable that only the script has."""
     passed = {each.split("=")[1] for each in _flags({"env": options.get("env")})}
-    withheld = _environment._withheld() if options.get("address") else {}
+    withheld = _environment.describe_own() if options.get("address") else {}
     return _environment.Variables(withheld={name: each for name, each in withheld.items() if name not in passed})
 
 
