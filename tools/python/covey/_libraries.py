@@ -14,7 +14,7 @@ from typing import Any
 import cloudpickle
 
 from . import _channel, _environment, _modules, _registries
-from ._library_settings import LIBRARIES, Library
+from ._library_settings import LIBRARIES, Library, copy_sign
 from ._protocol import ATOMS
 
 # By module, the pickle of each setting. It is empty if the value has none.
@@ -57,10 +57,6 @@ def _read(name: str) -> dict[str, bytes]:
     return {key: _dump(value) for key, value in _LIBRARIES[name].read(sys.modules[name]).items()}
 
 
-def _copy(sign: Any) -> Any:
-    return {key: _copy(value) for key, value in sign.items()} if type(sign) is dict else sign
-
-
 def refresh() -> State:
     """Returns the settings of the libraries that are loaded, as the same object until one changes."""
     _environment.refresh()
@@ -69,7 +65,7 @@ def refresh() -> State:
         if name in modules:
             try:
                 if (sign := (library.sign or library.read)(modules[name])) != signs.get(name):
-                    thread.state, signs[name] = {**thread.state, name: _read(name)}, _copy(sign)
+                    thread.state, signs[name] = {**thread.state, name: _read(name)}, copy_sign(sign)
             except (AttributeError, TypeError, ValueError):  # it is half imported, or another module of that name
                 continue
     return thread.state

@@ -13,6 +13,10 @@ class Library(NamedTuple):
     is_per_thread: bool = False
 
 
+def copy_sign(sign: Any) -> Any:
+    return {key: copy_sign(value) for key, value in sign.items()} if type(sign) is dict else sign
+
+
 def _attributes(owner: Callable[[Any], Any], *names: str) -> Library:
     get = operator.attrgetter(*names)
     return Library(
@@ -106,7 +110,9 @@ LIBRARIES = {
         lambda module: {"default": module.default_cosmology._value}, lambda module, _, value: module.default_cosmology.set(value)
     ),
     "tempfile": Library(
-        lambda module: {"tempdir": _chosen_tempdir(module)}, lambda module, name, value: setattr(module, name, value), lambda module: [module.tempdir]
+        lambda module: {"tempdir": _chosen_tempdir(module)},
+        lambda module, name, value: setattr(module, name, value),
+        lambda module: [module.tempdir],
     ),
     "sys": _functions(setrecursionlimit="getrecursionlimit", set_int_max_str_digits="get_int_max_str_digits"),
     "calendar": _functions(setfirstweekday="firstweekday"),

@@ -70,6 +70,9 @@ def for_call(app: str, values: Mapping[str, str] | None, waits: bool) -> dict[st
     """Returns only the fields that say something. `values` is None except in the script of a run."""
     for each in host.this.written_volumes:
         note_write(each)
-    found = {"marks": _marks.copy(), "values": _current.get(_latest).get("values") if values is None else values}
-    chain = check_wait(app) if waits else []
-    return {name: each for name, each in found.items() if each} | ({"chain": chain, "sent_at": time.time()} if chain else {})
+    found: dict[str, Any] = {"marks": _marks.copy()} if _marks else {}
+    if values := _current.get(_latest).get("values") if values is None else values:
+        found["values"] = values
+    if chain := waits and host.this.app and check_wait(app):
+        found |= {"chain": chain, "sent_at": time.time()}
+    return found

@@ -2,6 +2,7 @@
 
 import contextlib
 import inspect
+import itertools
 import os
 import signal
 import threading
@@ -18,6 +19,7 @@ from .work import Work
 CANCEL_SIGNAL = signal.SIGRTMIN + 5
 _CANCEL_S = 2
 _MAX_ITEMS = 1_000_000
+_PROCESS, _numbers = os.urandom(8).hex(), itertools.count()
 
 
 class Loop:
@@ -72,7 +74,7 @@ class Execution:
     def __init__(self, batch: list[Work], loop: Loop) -> None:
         self.batch, self._loop, self._thread = batch, loop, threading.get_ident()
         self.is_on_main = self._thread == threading.main_thread().ident
-        self.id = os.urandom(8).hex()
+        self.id = f"{_PROCESS}{next(_numbers)}"
         self.is_interrupted = self.is_stuck = False
         self.deadline: float | None = None
         self.lateness = ""  # the error's text, should it pass the deadline

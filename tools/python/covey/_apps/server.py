@@ -245,7 +245,7 @@ class Request:
 
 
 class _Direct(Request, http.server.BaseHTTPRequestHandler):  # type: ignore[misc]
-    """A replica without a web endpoint needs only the standard library."""
+    """It needs only the standard library."""
 
     protocol_version = "HTTP/1.1"
     disable_nagle_algorithm = True
@@ -253,6 +253,11 @@ class _Direct(Request, http.server.BaseHTTPRequestHandler):  # type: ignore[misc
 
     def log_message(self, format: str, *args: Any) -> None:
         pass
+
+    def handle_one_request(self) -> None:
+        self.close_connection = self.server.passes_on(self.connection)
+        if not self.close_connection:
+            super().handle_one_request()
 
     def has_left(self) -> bool:
         try:
@@ -298,7 +303,14 @@ class Server(socketserver.ThreadingTCPServer):
         self.service = service
         self.is_expired = self.is_retiring = False
         self._alarm, self._ring = os.pipe()
-        self.connections: set[Any] = set()
+        self._open: set[Any] = set()
+
+    def passes_on(self, connection: socket.socket) -> bool:
+        """Returns whether another server has taken the connection, before its next request."""
+        return False
+
+    def has_connections(self) -> bool:
+        return bool(self._open)
 
     def retire(self) -> None:
         """Ends the replica once its requests and spawned calls have ended. Gateways keep new requests for its successor."""
@@ -314,7 +326,7 @@ class Server(socketserver.ThreadingTCPServer):
             self.handle_request()
         self._stop_listening()
         give_up = time.monotonic() + _DRAIN_S
-        while (self._has_spawned_calls() or self.connections) and time.monotonic() < give_up:
+        while (self._has_spawned_calls() or self.has_connections()) and time.monotonic() < give_up:
             time.sleep(_POLL_S)
         self.service.workers.stop()
 
@@ -336,12 +348,12 @@ class Server(socketserver.ThreadingTCPServer):
         return False
 
     def process_request(self, request: Any, client_address: Any) -> None:
-        self.connections.add(request)
+        self._open.add(request)
         super().process_request(request, client_address)
 
     def shutdown_request(self, request: Any) -> None:
         super().shutdown_request(request)
-        self.connections.discard(request)
+        self._open.discard(request)
 
     def finish_request(self, request: Any, client_address: Any) -> None:
         with contextlib.suppress(ConnectionError):

@@ -15,7 +15,7 @@ from typing import Any, NamedTuple
 
 from .. import _names
 from .._changes import DATA_MODULES, MISSING, Describer, Entries, Whole
-from .._library_settings import LIBRARIES
+from .._library_settings import LIBRARIES, copy_sign
 from .._protocol import ATOMS
 from .loading import main_name
 
@@ -187,18 +187,20 @@ class Reach:
         while self._unvisited:
             self._visit(*self._unvisited.pop())
         self._libraries = [name for name in LIBRARIES if name.partition(".")[0] in self.packages or name not in sys.stdlib_module_names]
-        self._signs = self._signs_of_libraries()
+        self._signs = copy_sign(self._signs_of_libraries())
         for name in filter(sys.modules.__contains__, self._libraries):
             with contextlib.suppress(AttributeError, TypeError, ValueError):  # it is another module of that name
                 for key, each in LIBRARIES[name].read(sys.modules[name]).items():
                     self.variables[name, None, key] = Variable(f"the setting {key} of {name}", each, _Digest(each).text)
 
-    def _signs_of_libraries(self) -> str:
-        signs = []
+    def _signs_of_libraries(self) -> dict[str, Any]:
+        signs = {}
         for name in filter(sys.modules.__contains__, self._libraries):
-            with contextlib.suppress(AttributeError, TypeError, ValueError):
-                signs.append((LIBRARIES[name].sign or LIBRARIES[name].read)(sys.modules[name]))
-        return _Digest(signs).text if signs else ""
+            try:
+                signs[name] = (LIBRARIES[name].sign or LIBRARIES[name].read)(sys.modules[name])
+            except (AttributeError, TypeError, ValueError):
+                continue
+        return signs
 
     def is_current(self) -> bool:
         """Costs one pickle of each value that can change in place."""

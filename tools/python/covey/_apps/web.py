@@ -194,7 +194,7 @@ class _Endpoint:
 
 
 class _Relayed(Request):
-    """A request for covey's own routes, which a thread answers."""
+    """A request for covey's own routes on a connection that uvicorn has. A thread answers it."""
 
     def __init__(self, server: "WebServer", scope: dict[str, Any], send: Any, disconnect: "asyncio.Future[Any]") -> None:
         self.server, self._loop, self._send_message, self._disconnect = server, server.loop, send, disconnect
@@ -216,23 +216,28 @@ class _Relayed(Request):
 
 
 class WebServer(Server):
-    """Gives its connections to uvicorn, which runs on the event loop of the user's coroutines."""
+    """Gives a connection to uvicorn at its first web request. That runs on the event loop of the user's coroutines."""
 
     def __init__(self, port: int, service: Service, loop: Loop) -> None:
         self._endpoints = {path: _Endpoint(service.calls, service.calls.find(name), path) for name, path in service.paths.items()}
-        self.loop, self._threads, state = loop, ThreadPoolExecutor(_MAX_THREADS), uvicorn.server.ServerState()
+        self.loop, self._pool, state = loop, ThreadPoolExecutor(_MAX_THREADS), uvicorn.server.ServerState()
         config = uvicorn.Config(self._answer, interface="asgi3", ws="none", lifespan="off", log_level="warning", timeout_keep_alive=1 << 30)
         config.load()
         self._protocol = functools.partial(config.http_protocol_class, config=config, server_state=state, app_state={})
+        self._passed_on = state.connections
         super().__init__(port, service)
-        self.connections = state.connections
 
-    def process_request(self, request: Any, client_address: Any) -> None:
-        async def connect() -> None:
-            await asyncio.get_running_loop().connect_accepted_socket(self._protocol, request)
+    def passes_on(self, connection: socket.socket) -> bool:
+        async def connect(own: socket.socket) -> None:
+            await asyncio.get_running_loop().connect_accepted_socket(self._protocol, own)
 
-        request.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        self.loop.finish(connect())
+        if not (start := connection.recv(32, socket.MSG_PEEK)) or start.partition(b" ")[2].startswith((b"/covey/", b"/v2/health/")):
+            return False
+        self.loop.finish(connect(socket.socket(fileno=connection.detach())))
+        return True
+
+    def has_connections(self) -> bool:
+        return bool(self._passed_on) or super().has_connections()
 
     async def _answer(self, scope: dict[str, Any], receive: Any, send: Any) -> None:
         async def send_message(message: dict[str, Any]) -> None:
@@ -257,7 +262,7 @@ class WebServer(Server):
             else:
                 request = _Relayed(self, scope, send_message, disconnect)
                 with contextlib.suppress(ConnectionError):
-                    await asyncio.get_running_loop().run_in_executor(self._threads, request.answer, lambda: body)
+                    await asyncio.get_running_loop().run_in_executor(self._pool, request.answer, lambda: body)
                 app = request.reply
         except Refusal as refusal:
             app = JSONResponse({"error": str(refusal)}, refusal.status)
