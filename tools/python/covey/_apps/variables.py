@@ -207,7 +207,7 @@ class Reach:
         for owner, step, (_, value, digest) in self._members.values():
             if _member(owner, step) is not value or (digest and _Digest(value).text != digest):
                 return False
-        return self._signs == self._signs_of_libraries()
+        return bool(self._signs == self._signs_of_libraries())
 
     def _add(self, place: Place, owner: Any, title: str) -> None:
         if place in self._members:

@@ -105,7 +105,7 @@ def _read_study(document: Mapping[str, Any], choices: Choices) -> Study:
     return Study(document["metrics"], trials, best, front, checkpoint, document["importance"])
 
 
-def describe_own_variables(options: Mapping[str, Any]) -> _environment.Variables:
+def _withheld_variables(options: Mapping[str, Any]) -> _environment.Variables:
     """On a cluster, a trial raises as a task does if it reads a variable that only the script has."""
     passed = {each.split("=")[1] for each in _flags({"env": options.get("env")})}
     withheld = _environment.describe_own() if options.get("address") else {}
