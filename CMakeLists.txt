@@ -1,5 +1,5 @@
 # covey: peers that form a mesh and call each other's functions. See README.md; options are named below.
-cmake_minimum_required(VERSION 3.22)
+cmake_minimum_required(VERSION 4.4)
 
 # One place holds the version: the header.
 file(STRINGS ${CMAKE_CURRENT_LIST_DIR}/include/covey/core/config.hpp covey_version REGEX "#define COVEY_VERSION \"")
@@ -15,7 +15,6 @@ option(COVEY_BUILD_TOOLS "Build the launcher, peerd" ${PROJECT_IS_TOP_LEVEL})
 option(COVEY_BUILD_PYTHON "Build the Python package, which needs nanobind; pip sets it" OFF)
 option(COVEY_INSTALL "Make the install rules" ${PROJECT_IS_TOP_LEVEL})
 option(COVEY_WERROR "Warnings are errors, in covey's own targets only" OFF)
-option(COVEY_ACCEPT_COMPILER_BUGS "Do not warn about a compiler that miscompiles coroutines" OFF)
 option(COVEY_UNITY "Compile the test files of a room together, which is less work" ON)
 option(COVEY_OPTIMIZE_TESTS "Optimize all tests and examples of a release build, not only those that compute a lot" OFF)
 option(COVEY_FUZZ "With the tests: fuzz targets (Clang only, with its address and undefined sanitizers)" OFF)
@@ -35,7 +34,12 @@ set(COVEY_SANITIZE none CACHE STRING "Sanitizer for covey's own targets: none, a
 set_property(CACHE COVEY_SANITIZE PROPERTY STRINGS none address thread)
 
 list(APPEND CMAKE_MODULE_PATH ${CMAKE_CURRENT_SOURCE_DIR}/cmake)
+set(CMAKE_CXX_SCAN_FOR_MODULES OFF)  # covey has no modules, and scanning reads each file twice
 if(PROJECT_IS_TOP_LEVEL)
+  # Inside another project, the runtime has that project's standard. So what is in include/ stays valid C++20, which nvcc needs too.
+  if(NOT CMAKE_CXX_STANDARD)
+    set(CMAKE_CXX_STANDARD 23)
+  endif()
   if(NOT CMAKE_BUILD_TYPE AND NOT CMAKE_CONFIGURATION_TYPES)
     set(CMAKE_BUILD_TYPE Release CACHE STRING "Debug, Release, RelWithDebInfo or MinSizeRel" FORCE)
   endif()
@@ -45,7 +49,7 @@ if(PROJECT_IS_TOP_LEVEL)
   include(linker)
 endif()
 
-include(compiler_warning)
+include(compiler_version)
 include(dependencies)
 include(own_target)
 

@@ -12,34 +12,14 @@ with_toolchain() {
     rsync -a --delete --exclude=/build --exclude=/.git ./ "$copy" && "toolchain_$1" && cd "$copy" && "${@:2}"
 }
 
-# use_conda_gcc NAME VERSION: sets CXX to a GCC from conda-forge that uses this system's C library and packages.
-use_conda_gcc() {
-    local prefix=$top/build/tools/$1 machine platform=64
-    machine=$(uname -m)
-    if [[ $machine != x86_64 ]]; then platform=$machine; fi
-    conda_install "$1" "gxx_impl_linux-$platform=$2"
-    export CXX=$prefix/g++
-    [[ ! -x $CXX ]] || return 0
-    cat > "$CXX" << END
-#!/bin/sh
-exec "$prefix/bin/$machine-conda-linux-gnu-g++" --sysroot=/ -B/usr/lib/$machine-linux-gnu -idirafter /usr/include/$machine-linux-gnu \\
-    -Wl,-rpath,"$prefix/lib" -Wl,-rpath-link,/usr/lib/$machine-linux-gnu "\$@"
-END
-    chmod +x "$CXX"
-}
-
-toolchain_gcc14() { use_conda_gcc gcc14 14; }
-toolchain_gcc_latest() {
-    use_conda_gcc gcc_latest '*'
-    export COVEY_WERROR=OFF # the version is not pinned, and each release brings new warnings
-}
+toolchain_default() { :; }
 toolchain_clang() {
-    need clang-19 "the compiler of this suite" have clang++-19
+    need clang-22 "the compiler of this suite" have clang++-22
     install_missing
-    export CXX=clang++-19
+    export CXX=clang++-22
 }
 toolchain_libcxx() {
-    need libc++-19-dev,libc++abi-19-dev "the standard library of this suite" test -d /usr/lib/llvm-19/include/c++/v1
+    need libc++-22-dev,libc++abi-22-dev "the standard library of this suite" test -d /usr/lib/llvm-22/include/c++/v1
     toolchain_clang
     export CXXFLAGS=-stdlib=libc++
 }
@@ -117,7 +97,7 @@ release_chaos() { build_targets peerd hello && chaos_seeds release 1-100; }
 
 # sanitized_chaos PRESET
 sanitized_chaos() {
-    need clang-19,libclang-rt-19-dev,llvm-19 "the sanitizers" have_sanitizers
+    need clang-22,libclang-rt-22-dev,llvm-22 "the sanitizers" have_sanitizers
     build_targets hello && configure "$1" && build "$1" peerd || return
     ASAN_OPTIONS=detect_stack_use_after_return=1:strict_string_checks=1 UBSAN_OPTIONS=print_stacktrace=1 \
         TSAN_OPTIONS=second_deadlock_stack=1:suppressions=$top/tests/support/tsan.supp \
@@ -132,7 +112,7 @@ soak() {
 
 fuzz() {
     need_to_build
-    need clang-19,libclang-rt-19-dev,llvm-19 "libFuzzer" have_sanitizers
+    need clang-22,libclang-rt-22-dev,llvm-22 "libFuzzer" have_sanitizers
     install_missing
     configure fuzz -DCOVEY_FUZZ_SECONDS="${COVEY_FUZZ_SECONDS:-60}" && build fuzz tests/fuzz/all &&
         ctest --preset fuzz -j "$(parallel_jobs)"

@@ -2,12 +2,11 @@
 # The choice is not cached, because a better compiler may be installed later.
 function(covey_find_other_compiler out)
   if(NOT CMAKE_CXX_COMPILER_ID STREQUAL "GNU")
-    set(wanted g++ 12)
-    find_program(COVEY_OTHER_COMPILER_PATH NAMES g++ g++-14 g++-13 g++-12 NO_CACHE)
+    set(wanted g++ 16)
+    find_program(COVEY_OTHER_COMPILER_PATH NAMES g++-16 g++ NO_CACHE)
   else()
-    set(wanted clang 16)
-    find_program(COVEY_OTHER_COMPILER_PATH
-      NAMES clang++-21 clang++-20 clang++-19 clang++-18 clang++-17 clang++-16 clang++ NO_CACHE)
+    set(wanted clang 22)
+    find_program(COVEY_OTHER_COMPILER_PATH NAMES clang++-22 clang++ NO_CACHE)
   endif()
   set(found "")
   if(COVEY_OTHER_COMPILER_PATH)

@@ -9,12 +9,8 @@ function(covey_own_target name)
   if(COVEY_WERROR)
     list(APPEND warnings -Werror)
   endif()
-  if(CMAKE_CXX_COMPILER_ID STREQUAL "GNU" AND CMAKE_CXX_COMPILER_VERSION VERSION_LESS 13)
-    # Inlining std::string and std::vector, GCC 12 warns of overflows that cannot be (GCC 105329, 105651, 105562).
-    list(APPEND warnings -Wno-restrict -Wno-array-bounds -Wno-stringop-overflow -Wno-stringop-overread)
-  endif()
   target_compile_options(${name} PRIVATE "$<$<COMPILE_LANGUAGE:CXX>:${warnings}>")
-  # Without this CMake asks for gnu++20.
+  # Without this CMake asks for the GNU dialect.
   set_target_properties(${name} PROPERTIES CXX_EXTENSIONS OFF)
   if(COVEY_SANITIZE STREQUAL "address")
     set(flags -fsanitize=address,undefined -fno-sanitize-recover=all -fno-omit-frame-pointer)

@@ -54,7 +54,7 @@ covey_find_library(seccomp seccomp.h)
 find_package(SQLite3 QUIET)
 find_package(tomlplusplus 3.2 QUIET CONFIG)
 
-set(covey_peerd_targets covey_deps::beast covey_deps::cctz covey_deps::elf covey_deps::nghttp2 covey_deps::seccomp SQLite::SQLite3
+set(covey_peerd_targets covey_deps::beast covey_deps::cctz covey_deps::elf covey_deps::nghttp2 covey_deps::seccomp SQLite3::SQLite3
   tomlplusplus::tomlplusplus)
 set(covey_peerd_packages libboost1.81-dev libcctz-dev libelf-dev libnghttp2-dev libseccomp-dev libsqlite3-dev libtomlplusplus-dev)
 foreach(target package IN ZIP_LISTS covey_peerd_targets covey_peerd_packages)

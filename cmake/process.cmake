@@ -22,7 +22,7 @@ endif()
 set(covey_agent_bytes ${CMAKE_CURRENT_BINARY_DIR}/covey_agent_bytes)
 # glibc crashes at the start of a static PIE that has a run path. A project, its flags or its compiler may give one to every program.
 file(CONFIGURE OUTPUT ${covey_agent_bytes}.cmake @ONLY CONTENT [[
-cmake_minimum_required(VERSION 3.22)
+cmake_minimum_required(VERSION 4.4)
 file(COPY_FILE "${AGENT}" "${BYTES}")
 if("@COVEY_HAVE_STATIC_LIBC@")
   file(RPATH_REMOVE FILE "${BYTES}")

@@ -1,7 +1,7 @@
 # Keeps the includes of <covey/src.hpp> equal to the impl/*.ipp files of the library.
 #   cmake -P cmake/source_header.cmake               updates the header
 #   cmake -DCHECK=ON -P cmake/source_header.cmake    fails if it is out of date
-cmake_minimum_required(VERSION 3.22)
+cmake_minimum_required(VERSION 4.4)
 cmake_path(GET CMAKE_CURRENT_LIST_DIR PARENT_PATH top)
 include(${CMAKE_CURRENT_LIST_DIR}/modules.cmake)
 set(folders ${covey_lean_folders} ${covey_runtime_folders})

@@ -40,7 +40,7 @@ foreach(folder launch common bundles hosting remote records volumes jobs relay a
 endforeach()
 target_link_libraries(peerd_launch PUBLIC covey::process_images)
 target_link_libraries(peerd_bundles PUBLIC covey_deps::elf)
-target_link_libraries(peerd_records PUBLIC SQLite::SQLite3)
+target_link_libraries(peerd_records PUBLIC SQLite3::SQLite3)
 target_link_libraries(peerd_relay PRIVATE covey_deps::beast covey_deps::nghttp2)
 target_link_libraries(peerd_apps PUBLIC covey_deps::cctz)
 target_link_libraries(peerd_autoscale PUBLIC tomlplusplus::tomlplusplus PRIVATE covey_kubernetes)

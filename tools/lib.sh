@@ -32,29 +32,9 @@ at_least() { [[ $(printf '%s\n%s\n' "$2" "$1" | sort -V | head -n 1) == "$2" ]];
 
 have() { command -v "$1" > /dev/null 2>&1; }
 
-# The name of the newest clang++ of 16 or later, or nothing.
-newest_clang() {
-    local name
-    for name in clang++-21 clang++-20 clang++-19 clang++-18 clang++-17 clang++-16 clang++; do
-        if have "$name" && at_least "$("$name" -dumpversion)" 16; then
-            echo "$name"
-            return
-        fi
-    done
-}
-
-have_compiler() {
-    if [[ -n ${CXX:-} ]]; then
-        have "$CXX"
-        return
-    fi
-    have c++ || return 1
-    local version
-    version=$(c++ -dumpfullversion -dumpversion 2> /dev/null) || return 1
-    if c++ --version | grep -qi clang; then at_least "$version" 16; else at_least "$version" 12; fi
-}
-
-have_cmake() { have cmake && at_least "$(cmake --version | awk 'NR == 1 {print $3}')" 3.22; }
+# Is the default compiler new enough? CMake checks one that the user has chosen.
+have_compiler() { [[ ${CXX:-} ]] || { have c++ && at_least "$(c++ -dumpversion)" 16 && ! c++ --version | grep -qi clang; }; }
+have_cmake() { have cmake && at_least "$(cmake --version | awk 'NR == 1 {print $3}')" 4.4; }
 
 # Can a program include <$1>? Looked up in the usual folders first, for asking a compiler takes longer.
 have_header() {
@@ -63,27 +43,9 @@ have_header() {
     }
 }
 
+# Without the symbolizer, reports name no functions, and suppressions that name one do not match.
 have_sanitizers() {
-    local clang
-    clang=$(newest_sanitizer_clang)
-    [[ -n $clang ]] && [[ -n $("$clang" -print-file-name=libclang_rt.tsan.a) ]] || return 1
-    # Without it, reports name no functions, and suppressions that name one do not match.
-    have "llvm-symbolizer-${clang##*-}" || return 1
-    # -print-file-name answers with the bare name for what it has not got, and the layout differs between versions.
-    local folder
-    folder=$("$clang" -print-resource-dir)
-    compgen -G "$folder/lib/*/libclang_rt.tsan*.a" > /dev/null
-}
-
-# Clang 19 is what the sanitizer presets name; 18 does where a system has no newer one.
-newest_sanitizer_clang() {
-    local name
-    for name in clang++-19 clang++-18; do
-        if have "$name"; then
-            echo "$name"
-            return
-        fi
-    done
+    have clang++-22 && have llvm-symbolizer-22 && compgen -G "$(clang++-22 -print-resource-dir)/lib/*/libclang_rt.tsan*.a" > /dev/null
 }
 
 # Lines "package[,package][|instead]<tab>reason" of what is missing.
@@ -95,8 +57,7 @@ need() { # need PACKAGES REASON CHECK...
 }
 
 need_to_build() {
-    need g++ "the compiler (GCC 12 or later)" have_compiler
-    need cmake "configures the build (3.22 or later)" have_cmake
+    need libc6-dev,binutils "the C library and the linker" test -e /usr/include/stdio.h
     need ninja-build "runs the build" have ninja
     need ccache "caches compilations" have ccache # installing it later changes every compile command
     need libasio-dev "sockets and timers" have_header asio.hpp
@@ -135,6 +96,7 @@ need_to_test() {
     need libzimg-dev "covey::data_images" have_header zimg.h
     need curl "an independent client of covey::http" have curl
     need openssl "makes certificates for the tests of apps" have openssl
+    ! have nvcc || need clang-19 "a host compiler that nvcc accepts" have clang++-19
     need mold "a fast linker" have mold
     need libfabric-dev "an optional room, for memory of other machines (RDMA)" have_header rdma/fabric.h
     need libhwloc-dev "an optional header, which is tested too" have_header hwloc.h
@@ -143,7 +105,6 @@ need_to_test() {
 }
 
 have_catch2() { have_header catch2/catch.hpp || have_header catch2/catch_all.hpp; }
-have_clang() { [[ -n $(newest_clang) ]]; }
 
 # Installs what `need` found missing, after saying what and why. Does nothing, and needs no rights, where all is there.
 install_missing() {
@@ -155,8 +116,6 @@ install_missing() {
     done
     if ! have apt-get; then
         say "This is no Debian or Ubuntu: install the above with your package manager. CMake fetches those that are headers alone."
-        have_compiler || die "no C++20 compiler: GCC 12 or later, or Clang 16 or later"
-        have_cmake || die "no CMake 3.22 or later"
         have ninja || die "no ninja"
         missing=()
         return 0
@@ -196,27 +155,33 @@ install_missing() {
     missing=()
 }
 
-# choose_compiler PRESET: sets CXX to Clang 19 if the default compiler miscompiles coroutines. A compiler that the user, the preset or an
-# existing build directory has chosen is kept.
-choose_compiler() {
-    [[ $1 == release || $1 == dev ]] && [[ ! ${CXX:-} && ! -e build/$1/CMakeCache.txt ]] || return 0
-    if tools/compiler-check --quiet c++; then return; fi
-    if have apt-get; then
-        need clang-19 "the default compiler miscompiles coroutines; CXX=c++ uses it anyway" have clang++-19
-        (install_missing) || say "continuing with the default compiler"
-        missing=()
+# Where the system's GCC or CMake is too old, sets CXX and PATH to those of conda-forge. That GCC uses the system's C library and packages.
+use_toolchain() {
+    local prefix=$top/build/tools/gcc machine platform=64
+    if ! have_cmake; then
+        conda_install cmake 'cmake>=4.4'
+        mkdir -p build/tools/cmake/own && ln -sf ../bin/{cmake,ctest,cpack} build/tools/cmake/own
+        PATH=$top/build/tools/cmake/own:$PATH
     fi
-    have clang++-19 || return 0
-    say "using clang++-19, because c++ fails tools/compiler-check"
-    CXX=clang++-19
+    if have_compiler; then return; fi
+    machine=$(uname -m)
+    if [[ $machine != x86_64 ]]; then platform=$machine; fi
+    conda_install gcc "gxx_impl_linux-$platform=16"
+    export CXX=$prefix/g++
+    [[ ! -x $CXX ]] || return 0
+    cat > "$CXX" << END
+#!/bin/sh
+exec "$prefix/bin/$machine-conda-linux-gnu-g++" --sysroot=/ -B/usr/lib/$machine-linux-gnu -idirafter /usr/include/$machine-linux-gnu \
+    -Wl,-rpath,"$prefix/lib" -Wl,-rpath-link,/usr/lib/$machine-linux-gnu "\$@"
+END
+    chmod +x "$CXX"
 }
 
 # configure PRESET [CMAKE ARGUMENTS]: quiet unless it fails.
 configure() {
     local preset=$1 log
-    local -x CXX=${CXX:-}
     shift
-    choose_compiler "$preset"
+    use_toolchain
     mkdir -p "build/$preset"
     log=build/$preset/configure.log
     step "Configuring build/$preset"
@@ -225,7 +190,6 @@ configure() {
         die "cmake --preset $preset failed"
     fi
     grep -E '^-- covey:' "$log" | sed 's/^-- covey: /    /' || true
-    if grep -q 'miscompiles' "$log"; then say "warning: this compiler miscompiles some coroutine code; see docs/reference/compilers.md"; fi
 }
 
 # build PRESET [TARGETS]: with progress, one line a step or one line in all on a terminal.

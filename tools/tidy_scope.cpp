@@ -1,4 +1,4 @@
-// A plugin for clang-tidy 19 that keeps its checks out of system headers. Without it, clang-tidy spends most of its time there and then
+// A plugin for clang-tidy 22 that keeps its checks out of system headers. Without it, clang-tidy spends most of its time there and then
 // discards the findings.
 #include <clang/AST/ASTConsumer.h>
 #include <clang/AST/ASTContext.h>

@@ -87,9 +87,8 @@ jobs:
           apt-get update -qq
           apt-get install -y -qq --no-install-recommends ca-certificates git zstd
           git config --system safe.directory '*' # the runner's user owns the checkout
-      # GCC 12 miscompiles some coroutines. tools/wheel takes Clang 19 instead, but does not install it.
-      - name: Install Clang 19 and CPython's executor tests
-        run: apt-get install -y -qq --no-install-recommends clang-19 libpython3.11-testsuite
+      - name: Install CPython's executor tests
+        run: apt-get install -y -qq --no-install-recommends libpython3.11-testsuite
       - uses: actions/checkout@v6
         with:
           persist-credentials: false

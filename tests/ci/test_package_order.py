@@ -19,7 +19,7 @@ exec '{COMPILER}' "$@"
 # Those that tools/demo does not install.
 PACKAGES = ["CURL", "EXPAT", "LibArchive", "JPEG", "PNG", "ZLIB", "Eigen3", "Python", "Python3", "CUDAToolkit"]
 # Candidates for the second compiler, which CMake then prefers to the system's.
-LATE_COMPILERS = ["g++", "g++-12", "clang++-19", "clang++-21"]
+LATE_COMPILERS = ["g++", "g++-16", "clang++-22"]
 
 
 def add_programs(folder, names, text):
@@ -45,7 +45,7 @@ def main(work):
     without = configure(work, *(f"-DCMAKE_DISABLE_FIND_PACKAGE_{name}=ON" for name in PACKAGES))
 
     (work / "hidden").unlink()
-    add_programs(work, LATE_COMPILERS, "#!/bin/sh\necho 19\n")
+    add_programs(work, LATE_COMPILERS, "#!/bin/sh\necho 22\n")
     later = configure(work, "-UCMAKE_DISABLE_FIND_PACKAGE_*")
     shutil.rmtree(work / "build")
     new = configure(work)

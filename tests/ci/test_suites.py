@@ -18,7 +18,7 @@ from inputs import list_files, read_modules
 TOOL = """#!/bin/bash
 line="${0##*/} $*"
 echo "${line% }" >> build/calls
-for preset in release asan tsan gcc12; do echo 3 0 0 > build/$preset/test-counts; done
+for preset in release asan tsan clang; do echo 3 0 0 > build/$preset/test-counts; done
 if [[ $0 == */demo ]]; then echo "${VERDICT:-EQUAL}: the results"; fi
 if [[ $ON && $line == *"$ON"* ]]; then eval "$THEN"; fi
 """
@@ -52,7 +52,7 @@ class Selection(unittest.TestCase):
         for file in few_files():
             (cls.root / file).parent.mkdir(parents=True, exist_ok=True)
             shutil.copy(TOP / file, cls.root / file)
-        for folder in ("release", "asan", "tsan", "gcc12", "bin"):
+        for folder in ("release", "asan", "tsan", "clang", "bin"):
             (cls.root / "build" / folder).mkdir(parents=True)
         for_python = ("tools/wheel", "tests/python/install.sh", "tests/python/run.sh")
         for tool in ("tools/demo", "tools/test", "tools/lint", "tools/deps", "tools/docs-check", "build/bin/ctest", *for_python):
@@ -105,7 +105,7 @@ class Selection(unittest.TestCase):
         self.change("include/covey/libtorch/impl/state.ipp")
         calls, _ = self.ci("run")
         self.assertLess(calls.index("deps torch"), calls.index("test --only libtorch,rl_libtorch"))
-        self.assertEqual([call for call in calls if "san " in call or "gcc12" in call], [])
+        self.assertEqual([call for call in calls if "san " in call or "clang" in call], [])
 
     def test_the_manual_runs_only_lint_and_the_readme_commands(self):
         self.change("docs/concepts/actors.md")
@@ -169,7 +169,7 @@ class Selection(unittest.TestCase):
 
     def test_failures_and_skips_remove_a_record(self):
         self.assertIn("libtorch", self.ci("full", "libtorch", status=1, ON="deps", THEN="exit 1")[1])
-        self.assertIn("gcc12", self.ci("full", "gcc12", status=1, ON="test", THEN="echo 0 0 5 > build/gcc12/test-counts")[1])
+        self.assertIn("clang", self.ci("full", "clang", status=1, ON="test", THEN="echo 0 0 5 > build/clang/test-counts")[1])
         self.assertIn("guest", self.ci("full", "guest", status=1, ON="ctest", THEN="echo '1 - guest.rdma (Skipped)'")[1])
 
     def test_a_suite_fails_with_one_that_it_contains(self):

@@ -61,7 +61,7 @@ if(COVEY_OTHER_COMPILER)
     -P ${CMAKE_CURRENT_SOURCE_DIR}/headers.cmake)
 else()
   covey_compile_test(compile.headers.other_compiler
-    sh -c "echo 'SKIPPED: no compiler of the other family (g++ 12 or clang++ 16, or later) is installed'; exit 77")
+    sh -c "echo 'SKIPPED: no compiler of the other family (g++ 16 or clang++ 22, or later) is installed'; exit 77")
 endif()
 
 if(Python3_FOUND)
@@ -80,7 +80,6 @@ endif()
 
 # What must fail reads covey precompiled: two dozen files, each with two compilers.
 file(GLOB failing CONFIGURE_DEPENDS *.fail.cpp)
-file(GLOB failing_with_gcc12 CONFIGURE_DEPENDS *.gcc12_fail.cpp)
 set(precompiled)
 foreach(compiler IN LISTS compilers)
   if(compiler STREQUAL CMAKE_CXX_COMPILER)
@@ -96,11 +95,7 @@ foreach(compiler IN LISTS compilers)
   add_custom_command(OUTPUT ${output} DEPFILE ${output}.d VERBATIM COMMENT "Precompiling covey with ${id}"
     COMMAND ${compiler} ${flags} -DCOVEY_COMPILED -MD -MF ${output}.d -MT ${output} -x c++-header ${work}/${id}/covey.hpp -o ${output})
   list(APPEND precompiled ${output})
-  set(sources ${failing})
-  if(id STREQUAL "GNU" AND CMAKE_CXX_COMPILER_VERSION VERSION_LESS 13)
-    list(APPEND sources ${failing_with_gcc12})
-  endif()
-  foreach(source IN LISTS sources)
+  foreach(source IN LISTS failing)
     cmake_path(GET source STEM LAST_ONLY name)
     covey_compile_test(compile.${name}.${id}
       ${CMAKE_COMMAND} -DCOMPILER=${compiler} -DFLAGS=${work}/flags.txt -DSOURCE=${source} -DPRECOMPILED=${work}/${id}/covey.hpp

@@ -4,7 +4,7 @@ covey_find_other_compiler(other)
 set(compilers ${CMAKE_CXX_COMPILER} ${other})
 if(NOT other)
   add_test(NAME consume.other_compiler
-    COMMAND sh -c "echo 'SKIPPED: no compiler of the other family (g++ 12 or clang++ 16, or later) is installed'; exit 77")
+    COMMAND sh -c "echo 'SKIPPED: no compiler of the other family (g++ 16 or clang++ 22, or later) is installed'; exit 77")
   set_tests_properties(consume.other_compiler PROPERTIES LABELS "consume;full;test_consume" SKIP_RETURN_CODE 77)
 endif()
 

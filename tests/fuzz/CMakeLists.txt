@@ -1,6 +1,6 @@
 # libFuzzer programs, fuzz_<target>, one for each header under targets/. They compile the library in, so that it is instrumented too.
 if(NOT CMAKE_CXX_COMPILER_ID STREQUAL "Clang")
-  message(FATAL_ERROR "COVEY_FUZZ needs Clang, whose libFuzzer it uses: configure with -DCMAKE_CXX_COMPILER=clang++-19")
+  message(FATAL_ERROR "COVEY_FUZZ needs Clang, whose libFuzzer it uses: configure with -DCMAKE_CXX_COMPILER=clang++-22")
 endif()
 if(NOT COVEY_SANITIZE STREQUAL "none")
   message(FATAL_ERROR "COVEY_FUZZ brings its own sanitizers; leave COVEY_SANITIZE at none")

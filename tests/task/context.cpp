@@ -25,7 +25,7 @@ task<bool> seen_by_callee(const task_context* expected) {
     const task_context& mine = co_await get_context();
     const bool same = &mine == expected;
     const bool callee = co_await inherits(&mine);
-    co_return same&& callee&& detail::running_context() == &mine;
+    co_return same && callee && detail::running_context() == &mine;
 }
 
 task<stop_token> token() { co_return co_await get_stop_token(); }

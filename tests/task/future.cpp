@@ -83,7 +83,7 @@ task<bool> replaced_is_dropped() {
         threw = true;
     }
     co_await s.join();
-    co_return only_first&& second_stopped&& threw;
+    co_return only_first && second_stopped && threw;
 }
 task<bool> limit_around_a_future() {
     bool was_stopped = false;

@@ -11,7 +11,7 @@ list(TRANSFORM python PREPEND COVEY_TEST_PYTHON=)
 file(GLOB sources CONFIGURE_DEPENDS *.cpp)
 covey_add_test(test_tune unit ${sources} ../cluster/process.cpp ENVIRONMENT ${python})
 find_package(SQLite3 REQUIRED)
-target_link_libraries(test_tune PRIVATE covey::tune SQLite::SQLite3)
+target_link_libraries(test_tune PRIVATE covey::tune SQLite3::SQLite3)
 file(COPY samples/ lockstep_script.py optuna_decisions.py optuna_searches.py ${PROJECT_SOURCE_DIR}/bench/tune_optuna.py
   ${PROJECT_SOURCE_DIR}/examples/tune_script.py DESTINATION ${PROJECT_BINARY_DIR}/corpus/tune)
 

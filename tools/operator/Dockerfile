@@ -8,11 +8,12 @@ ARG AWS_CLI_IMAGE=amazon/aws-cli:latest
 FROM ${AWS_CLI_IMAGE} AS aws-cli
 
 FROM debian:12-slim AS sources
-RUN apt-get update && apt-get install -y --no-install-recommends g++ cmake ninja-build pkg-config libasio-dev libcereal-dev \
+RUN apt-get update && apt-get install -y --no-install-recommends clang-22 python3-pip ninja-build pkg-config libasio-dev libcereal-dev \
     libssl-dev libcli11-dev nlohmann-json3-dev libcpp-httplib-dev libsqlite3-dev libcctz-dev libnghttp2-dev libtomlplusplus-dev \
     libboost1.81-dev libelf-dev libseccomp-dev zlib1g-dev libcurl4-openssl-dev libexpat1-dev
+RUN pip install --break-system-packages 'cmake>=4.4'
 COPY . /src
-RUN cmake -S /src -B /build -G Ninja -DCMAKE_BUILD_TYPE=Release -DCOVEY_BUILD_TESTS=OFF -DCOVEY_BUILD_BENCH=OFF -DCOVEY_S3=ON
+RUN CXX=clang++-22 cmake -S /src -B /build -G Ninja -DCMAKE_BUILD_TYPE=Release -DCOVEY_BUILD_TESTS=OFF -DCOVEY_BUILD_BENCH=OFF -DCOVEY_S3=ON
 
 FROM sources AS build-operator
 RUN cmake --build /build --target covey-operator

@@ -2,7 +2,7 @@
 #   cmake -DFOLDER=... -DVERSION=... [-DCHECK=ON] [-DMANUAL=URL] -P docs/site/doxygen/reference.cmake
 # CHECK fails for a public name without a comment, and for a broken reference. MANUAL is the address of the site, relative to these pages.
 # It adds the XML that the site reads, and also makes warnings fatal.
-cmake_policy(VERSION 3.22)
+cmake_policy(VERSION 4.4)
 find_program(COVEY_DOXYGEN doxygen)
 mark_as_advanced(COVEY_DOXYGEN)
 

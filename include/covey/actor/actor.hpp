@@ -137,7 +137,6 @@ private:
                           (detail::is_stored_input<std::decay_t<Args>> || ...),
                       "covey: an argument does not convert to the parameter type of the actor's method");
         static_assert(method::signature::check());
-        static_assert(require_safe_arguments<Args...>());
     };
 
     template <auto M, class... Args>

@@ -130,7 +130,6 @@ public:
     template <auto M, class... Args>
     auto call_all_with(call_options options, Args&&... args) const {
         using calls = detail::mesh_method<T, M, false>;
-        static_assert(detail::are_not_braced<Args...>());
         static_assert(calls::template check<Args&&...>());
         calls::method::signature::refuse_sliced(args...);
         return calls::run(m_members, options, detail::values_at_call<typename calls::method::values>(std::forward<Args>(args)...));
@@ -141,7 +140,6 @@ public:
     template <auto M, class... Args>
     task<std::vector<member_result<void>>> tell_all(Args&&... args) const {
         using calls = detail::mesh_method<T, M, true>;
-        static_assert(detail::are_not_braced<Args...>());
         static_assert(calls::template check<Args&&...>());
         calls::method::signature::refuse_sliced(args...);
         return calls::run(m_members, {}, detail::values_at_call<typename calls::method::values>(std::forward<Args>(args)...));
@@ -188,7 +186,6 @@ task<actor_mesh<T>> spawn_mesh(actor_options options, std::uint64_t n, Args&&...
     static_assert(std::is_constructible_v<T, detail::constructor_argument<Args>&&...>,
                   "covey: the actors' class has no constructor for these arguments");
     static_assert((wire::copyable<detail::constructor_argument<Args>> && ...), "covey: each actor of a mesh gets a copy of the arguments");
-    static_assert(detail::are_not_braced<Args...>());
     return detail::make_mesh<T>(options, n, detail::constructor_arguments(std::forward<Args>(args)...));
 }
 

@@ -56,7 +56,6 @@ private:
         static_assert(method::signature::arity == sizeof...(Args), "covey: wrong number of arguments for this actor method");
         static_assert(!method::signature::gives_stream && !detail::runs_beside<T, M>,
                       "covey: background work cannot call a streaming method, or one in runs_beside");
-        static_assert(require_safe_arguments<Args...>());
         auto values = detail::values_at_call<typename method::values>(std::forward<Args>(args)...);
         return method::calls::call_own(std::move(work), &method::template describe<T, M>(), std::move(values));
     }

@@ -63,7 +63,6 @@ task<std::optional<actor<T>>> find(std::string name) {
 /// @{
 template <class T, class... Args>
 task<actor<T>> get_or_spawn(actor_options options, Args&&... args) {
-    static_assert(detail::are_not_braced<Args...>());
     return detail::get_or_spawn<T>(options, std::string(options.name), detail::constructor_arguments(std::forward<Args>(args)...));
 }
 template <class T, class... Args>

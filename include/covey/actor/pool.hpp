@@ -19,16 +19,6 @@ namespace covey {
 
 namespace detail {
 
-/// std::move for the argument of a call; see covey::moved.
-template <class V>
-decltype(auto) as_argument(V& value) noexcept {
-    if constexpr (value_survives<V>) {
-        return std::move(value);
-    } else {
-        return covey::moved(value);
-    }
-}
-
 template <class T>
 struct pooled final : pooled_actor {
     explicit pooled(actor<T> instance) noexcept : handle(std::move(instance)) {}
@@ -96,7 +86,6 @@ public:
     template <auto M, class... Args>
         requires(method<M>::signature::template accepts<Args && ...>)
     auto call_with(call_options options, Args&&... args) const {
-        static_assert(require_safe_arguments<Args...>());
         method<M>::signature::refuse_sliced(args...);
         auto values = detail::with_own_elements(detail::values_at_call<typename method<M>::values>(std::forward<Args>(args)...));
         if constexpr (method<M>::signature::gives_stream) {
@@ -112,7 +101,6 @@ public:
         requires(!method<M>::signature::template accepts<Args && ...>)
     typename method<M>::call_type call_with([[maybe_unused]] call_options options, Args&&... args) const {
         if constexpr (detail::needs_futures<typename method<M>::signature, Args...>) {
-            static_assert(require_safe_arguments<Args...>());
             auto send = [self = *this, options](auto&&... each) {
                 return self.template call_with<M>(options, std::forward<decltype(each)>(each)...);
             };
@@ -163,7 +151,7 @@ private:
     static auto attempt(const reservation& held, const call_options& options, const typename method<M>::values& values) {
         auto copy = detail::copied_or_moved(values, true);
         const auto send = [&](auto&... each) {
-            return held.instance().template call_with<M>({.priority = options.priority}, detail::as_argument(each)...);
+            return held.instance().template call_with<M>({.priority = options.priority}, std::move(each)...);
         };
         return std::apply(send, copy);
     }
@@ -227,7 +215,6 @@ template <class T, class... Args>
     requires std::constructible_from<T, detail::constructor_argument<Args>...> &&
              (std::copy_constructible<detail::constructor_argument<Args>> && ...)
 task<actor_pool<T>> spawn_pool(actor_pool_options options, Args&&... args) {
-    static_assert(require_safe_arguments<Args...>());
     auto values = detail::constructor_arguments(std::forward<Args>(args)...);
     auto make = std::apply([](auto&... each) { return detail::pooled<T>::factory(std::move(each)...); }, values);
     return detail::start_pool<T>(std::make_shared<detail::pool_driver>(options, std::move(make)));

@@ -155,7 +155,6 @@ task<actor<T>> spawn_actor(Args&&... args) {
     static_assert(std::is_class_v<T>, "covey: an actor's type must be a class");
     static_assert(std::is_constructible_v<T, detail::constructor_argument<Args>&&...>,
                   "covey: the actor's class has no constructor for these arguments");
-    static_assert(require_safe_arguments<Args...>());
     return detail::spawn_actor<T>(actor_options{}, detail::constructor_arguments(std::forward<Args>(args)...));
 }
 /// With options: `spawn_actor<counter>({.name = "hits", .replicas = 2}, 5)`. Throws errc::name_taken, too.
@@ -163,7 +162,6 @@ template <class T, class... Args>
 task<actor<T>> spawn_actor(actor_options options, Args&&... args) {
     static_assert(std::is_constructible_v<T, detail::constructor_argument<Args>&&...>,
                   "covey: the actor's class has no constructor for these arguments");
-    static_assert(require_safe_arguments<Args...>());
     return detail::spawn_any<T>(options, detail::constructor_arguments(std::forward<Args>(args)...));
 }
 /// `spawn_actor<T>(on(id), args...)`: on that peer. Of the other call options, only resources and labels are allowed.

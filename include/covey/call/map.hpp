@@ -322,10 +322,9 @@ using map_argument = argument_value<std::decay_t<Arg>>;
 template <class T>
 concept shares_elements = wire::has_layout<T> && requires(T& all) { all.begin(); } && wire::detail::may_share<T>;
 
-/// Copies or moves an argument, unless GCC 12 would destroy it twice.
+/// Copies or moves an argument.
 template <class Arg>
 map_argument<Arg> taken(Arg&& argument) {
-    static_assert(are_not_braced<Arg>());
     if constexpr (shares_elements<map_argument<Arg>>) {
         using whole = std::conditional_t<std::is_same_v<map_argument<Arg>, std::decay_t<Arg>>, Arg, map_argument<Arg>>;
         map_argument<Arg> all = static_cast<whole&&>(argument);

@@ -113,7 +113,6 @@ auto start_fan_out(tolerance errors, call_options options, std::optional<std::ve
     static_assert(signature::template accepts<Args&&...>, "covey: an argument does not convert to the parameter type of the function");
     static_assert(!signature::reads_stream, "covey: a function that reads a stream is called on one peer at a time: use remote()");
     static_assert(!signature::gives_stream, "covey: a function that returns a stream is called on one peer at a time: use remote()");
-    static_assert(are_not_braced<Args...>());
     using values = typename signature::values;
     static_assert(wire::copyable<values>, "covey: an argument that cannot be copied goes to one peer: use remote()");
     if constexpr (signature::may_slice) signature::template refuse_sliced<is_generic_lambda<F>>(args...);

@@ -15,20 +15,6 @@ namespace covey {
 
 namespace detail {
 
-/// Returns false for a temporary callable that GCC 12 would destroy twice inside co_await. A std::function or another class with a
-/// constructor is safe. `F` is as a forwarding reference has it.
-template <class F>
-constexpr bool callback_survives() noexcept {
-    using type = std::remove_cvref_t<F>;
-    if constexpr (closure_survives<F> || std::is_trivially_destructible_v<type>) {
-        return true;
-    } else {
-        const bool is_closure =
-            !std::is_move_assignable_v<type> && std::string_view(__PRETTY_FUNCTION__).find("<lambda(") != std::string_view::npos;
-        return !is_closure && !std::is_aggregate_v<type>;
-    }
-}
-
 /// As a default argument, this lives as long as the other temporaries of the call, so it tells whether they still exist. Thread-safe.
 class expression_lifetime {
 public:
@@ -73,7 +59,6 @@ public:
         requires(std::is_object_v<F> && !detail::stored_callback<F> && !std::is_same_v<std::remove_cv_t<F>, progress_callback> &&
                  std::is_invocable_v<F&, std::size_t>)
     progress_callback(F&& f, const detail::expression_lifetime& lifetime = detail::expression_lifetime()) noexcept {
-        static_assert(detail::is_not_temporary_closure<F, detail::callback_survives<F>()>());
         store([g = &f, id = lifetime.id](std::size_t done) {
             detail::expression_lifetime::require(id);
             (*g)(done);

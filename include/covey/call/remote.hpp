@@ -195,7 +195,6 @@ using remote_result = typename detail::call_target<std::decay_t<F>, Args...>::si
 template <class F = detail::overloaded_name, class... Args>
     requires detail::remote_callable<F>
 auto remote(F&& f, Args&&... args) {
-    static_assert(require_safe_arguments<Args...>());
     return detail::start_remote<detail::awaited_call, std::decay_t<F>>(call_options{}, f, std::forward<Args>(args)...);
 }
 
@@ -217,7 +216,6 @@ auto remote(F&& f, Args&&... args) {
 template <class F = detail::overloaded_name, class... Args>
     requires detail::remote_callable<F>
 auto remote(call_options options, F&& f, Args&&... args) {
-    static_assert(require_safe_arguments<Args...>());
     return detail::start_remote<detail::awaited_call, std::decay_t<F>>(options, f, std::forward<Args>(args)...);
 }
 

@@ -48,7 +48,6 @@ future<T> begin_beside(call_service& service, const task_context& caller, task<T
 template <class F = detail::overloaded_name, class... Args>
     requires detail::remote_callable<F>
 auto spawn(call_options options, F&& f, Args&&... args) {
-    static_assert(detail::are_not_braced<Args...>());
     auto call = detail::start_remote<detail::begun_call, std::decay_t<F>>(options, f, std::forward<Args>(args)...);
     static_assert(!detail::is_stream<decltype(call)>, "covey: spawn() cannot call a function that returns a stream: use remote_stream()");
     const task_context* const running = detail::running_context();

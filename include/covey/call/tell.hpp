@@ -34,7 +34,6 @@ struct told_call {
 template <class F = detail::overloaded_name, class... Args>
     requires detail::remote_callable<F>
 task<void> tell(F&& f, Args&&... args) {
-    static_assert(require_safe_arguments<Args...>());
     static_cast<void>(&detail::announces_one_way_calls<F>);
     return detail::start_remote<detail::told_call, std::decay_t<F>>(call_options{}, f, std::forward<Args>(args)...);
 }
@@ -43,7 +42,6 @@ task<void> tell(F&& f, Args&&... args) {
 template <class F = detail::overloaded_name, class... Args>
     requires detail::remote_callable<F>
 task<void> tell(call_options options, F&& f, Args&&... args) {
-    static_assert(require_safe_arguments<Args...>());
     static_cast<void>(&detail::announces_one_way_calls<F>);
     return detail::start_remote<detail::told_call, std::decay_t<F>>(options, f, std::forward<Args>(args)...);
 }

@@ -54,5 +54,12 @@
 /// @endcond
 
 #if !defined(__cpp_impl_coroutine) && !defined(__clang__)
-#error "covey needs C++20 coroutines: compile with -std=c++20 (GCC 12 or later, Clang 16 or later)"
+#error "covey needs coroutines: compile with -std=c++20 or later"
+#endif
+
+// nvcc needs an older host compiler. GCC 12 will not do, because it destroys temporaries in a co_await expression twice.
+#if defined(__CUDACC__) && !defined(__clang__) && __GNUC__ < 13
+#error "covey needs GCC 13 or Clang 19, or later, as the host compiler of nvcc: add -ccbin"
+#elif !defined(__CUDACC__) && (defined(__clang__) ? __clang_major__ < 22 : __GNUC__ < 16)
+#error "covey needs GCC 16 or Clang 22, or later"
 #endif

@@ -1,4 +1,4 @@
-// A callable owned by value that need not be copyable (std::move_only_function of C++23, which GCC 12 lacks).
+// A callable owned by value that need not be copyable (std::move_only_function, for headers that nvcc reads as C++20).
 #pragma once
 
 #include <concepts>

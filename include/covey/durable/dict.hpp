@@ -49,41 +49,6 @@ public:
     /// Returns all entries, in no particular order. They are read in pages of 1 MiB, between which other operations may run.
     task<std::vector<std::pair<Key, Value>>> items() const { return read_all(m_items); }
 
-    /// These refuse a temporary that GCC 12 may destroy twice. @{
-    template <std::convertible_to<const Key&> K = Key>
-        requires any_unsafe_argument<K>
-    task<std::optional<Value>> get(K&& key) const {
-        static_assert(check_arguments<K>());
-        return get(static_cast<const Key&>(std::forward<K>(key)));
-    }
-    template <std::convertible_to<const Key&> K = Key, std::convertible_to<const Value&> V = Value>
-        requires any_unsafe_argument<K, V>
-    task<void> put(K&& key, V&& value) const {
-        static_assert(check_arguments<K, V>());
-        return put(static_cast<const Key&>(std::forward<K>(key)), static_cast<const Value&>(std::forward<V>(value)));
-    }
-    template <std::convertible_to<const Key&> K = Key, std::convertible_to<const Value&> V = Value>
-        requires any_unsafe_argument<K, V>
-    task<bool> insert(K&& key, V&& value) const {
-        static_assert(check_arguments<K, V>());
-        return insert(static_cast<const Key&>(std::forward<K>(key)), static_cast<const Value&>(std::forward<V>(value)));
-    }
-    template <std::convertible_to<const Key&> K = Key, std::convertible_to<const Value&> E = Value,
-              std::convertible_to<const Value&> V = Value>
-        requires any_unsafe_argument<K, E, V>
-    task<bool> replace(K&& key, E&& expected, V&& value) const {
-        static_assert(check_arguments<K, E, V>());
-        return replace(static_cast<const Key&>(std::forward<K>(key)), static_cast<const Value&>(std::forward<E>(expected)),
-                       static_cast<const Value&>(std::forward<V>(value)));
-    }
-    template <std::convertible_to<const Key&> K = Key>
-        requires any_unsafe_argument<K>
-    task<bool> erase(K&& key) const {
-        static_assert(check_arguments<K>());
-        return erase(static_cast<const Key&>(std::forward<K>(key)));
-    }
-    /// @}
-
     /// Makes it serializable.
     template <class Archive>
     void serialize(Archive& archive) {

@@ -43,13 +43,6 @@ public:
 
     /// Appends an item. Throws errc::overloaded if the queue has reached its capacity.
     task<void> push(const T& value) const { return detail::push_to(m_items, detail::encode<T>(value), m_capacity); }
-    /// Refuses a temporary that GCC 12 may destroy twice.
-    template <any_unsafe_argument U = T>
-        requires std::is_convertible_v<U, const T&>
-    task<void> push(U&& value) const {
-        static_assert(check_arguments<U>());
-        return push(static_cast<const T&>(std::forward<U>(value)));
-    }
 
     /// Waits for an item, and hides it. It is delivered again unless it is acknowledged within `visibility`. A cancelled pop takes
     /// nothing: if it is already hiding an item, it waits up to five seconds for storage, and returns the item.

@@ -50,20 +50,10 @@ public:
 
     /// Loads the last committed value, or else `initial`. Throws `suspended` if it was stored as another type, or a field has moved, and
     /// storage::storage_error if the job's peers do not share its directory. @{
-    static task<state> open(std::string_view name, const open_options& options, T initial)
-        requires(!any_unsafe_argument<T>)
-    {
+    static task<state> open(std::string_view name, const open_options& options, T initial) {
         return load(state(cell_of(name, options), std::move(initial)));
     }
-    template <std::convertible_to<T> Initial = T>
-        requires any_unsafe_argument<T>
-    static task<state> open(std::string_view name, const open_options& options, Initial&& initial) {
-        static_assert(check_arguments<Initial>());
-        return load(state(cell_of(name, options), std::forward<Initial>(initial)));
-    }
-    static task<state> open(std::string_view name, const open_options& options = {}) {
-        return load(state(cell_of(name, options), {}));  // GCC 12 would destroy the members of a default argument twice
-    }
+    static task<state> open(std::string_view name, const open_options& options = {}) { return load(state(cell_of(name, options), {})); }
     /// @}
 
     /// Gives access to the value in memory. @{

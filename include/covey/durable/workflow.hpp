@@ -47,7 +47,6 @@ public:
     task<step_result<Fn>> step(std::string_view name, const step_options& options, Fn /*function*/, Args&&... args) const {
         using function = detail::step_function<Fn::function>;
         static_assert(function::arity == sizeof...(Args), "covey: step() is called with the wrong number of arguments for this function");
-        static_assert(check_arguments<Args...>());
         detail::step_request request = function::request(name, options);
         request.inputs.push_back(function::encode_arguments(std::forward<Args>(args)...));
         return run_step<step_result<Fn>>(m_steps, std::move(request));
@@ -67,13 +66,6 @@ public:
         detail::step_request request = function::request(name, options);
         for (const auto& input : inputs) request.inputs.push_back(function::encode_arguments(input));
         return run_map<Fn>(m_steps, std::move(request));
-    }
-    /// Refuses a temporary that GCC 12 may destroy twice.
-    template <any_unsafe_argument Range, named_function Fn>
-    task<map_result<Fn>> map(std::string_view name, Range&& inputs,  // NOLINT(*-missing-std-forward)
-                             Fn function, const step_options& options = {}) const {
-        static_assert(check_arguments<Range>());
-        return map(name, std::as_const(inputs), function, options);
     }
 
     /// Waits until `length` after the first run reached this step, by the system clock.
@@ -117,16 +109,14 @@ task<int> exit_code_of(task<void> body);
 template <class Body, class... Args>
     requires(!(forwarded_argument<Args> || ...)) && std::invocable<std::decay_t<Body>&, workflow&, Args&...>
 task<int> run(const open_options& options, Body&& body, Args... args) {
-    static_assert(check_closure<Body>());
     return workflow::supervise(workflow::open(options), [body = std::forward<Body>(body), ... args = std::move(args)](workflow& w) mutable {
         return detail::exit_code_of(body(w, args...));
     });
 }
-/// The same for `moved(x)`, and for a struct that GCC 12 may destroy twice.
+/// The same for `moved(x)`.
 template <class Body, class... Args>
     requires(forwarded_argument<Args> || ...) && std::invocable<std::decay_t<Body>&, workflow&, argument_value<std::decay_t<Args>>&...>
 task<int> run(const open_options& options, Body&& body, Args&&... args) {
-    static_assert(check_closure<Body>() && check_arguments<Args...>());
     return workflow::supervise(workflow::open(options),
                                [body = std::forward<Body>(body), ... args = argument_value<std::decay_t<Args>>(std::forward<Args>(args))](
                                    workflow& w) mutable { return detail::exit_code_of(body(w, args...)); });

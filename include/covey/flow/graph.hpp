@@ -35,7 +35,6 @@ public:
     /// Runs the graph once. Throws the first error of any stage, as `actor::call` would, and cancels the rest of that run.
     template <std::convertible_to<In> Value = In>
     task<result_type> call(Value&& value) const {
-        static_assert(require_safe_arguments<Value>());
         wire::detail::refuse_sliced<In>(value);
         std::optional<In> input(std::in_place, std::forward<Value>(value));
         covey::detail::snapshot(*input);

@@ -212,7 +212,6 @@ public:
     /// is checked if that is a cudaError_t; otherwise the last error of CUDA is.
     template <std::invocable<cudaStream_t> F>
     enqueued enqueue(F&& f) const {
-        static_assert(check_closure<F>());
         const device_guard guard(on());
         if constexpr (std::is_same_v<std::invoke_result_t<F, cudaStream_t>, cudaError_t>) {
             check(std::forward<F>(f)(handle()), "work put into a stream");

@@ -94,7 +94,6 @@ public:
     /// Every rank has, in each place, the sum (or what `how` makes) of what all had there: to the bit the same on all.
     template <detail::contiguous R, class Reduction>
     task<void> all_reduce(R&& all, Reduction&& how) const {
-        static_assert(check_closure<Reduction>());
         return start_reduction(detail::collective::all_reduce, all, std::forward<Reduction>(how));
     }
     /// The part of `all` that belongs to this rank: all parts have the same size, or differ by one element.
@@ -108,25 +107,21 @@ public:
     /// As all_reduce, but only `part(all)` has the result; the other elements are undefined then.
     template <detail::contiguous R, class Reduction>
     task<void> reduce_scatter(R&& all, Reduction&& how) const {
-        static_assert(check_closure<Reduction>());
         return start_reduction(detail::collective::reduce_scatter, all, std::forward<Reduction>(how));
     }
     /// The same with parts of the given sizes, which follow each other in `all`. All ranks give the same counts.
     template <detail::contiguous R, class Reduction>
     task<void> reduce_scatter(R&& all, counts sizes, Reduction&& how) const {
-        static_assert(check_closure<Reduction>());
         return start_reduction(detail::collective::reduce_scatter, all, std::forward<Reduction>(how), 0, &sizes);
     }
     /// As all_reduce, but only `root` gets the result. The other ranks' elements stay unchanged.
     template <detail::contiguous R, class Reduction>
     task<void> reduce(R&& all, Reduction&& how, std::size_t root = 0) const {
-        static_assert(check_closure<Reduction>());
         return start_reduction(detail::collective::reduce, all, std::forward<Reduction>(how), narrow(root));
     }
     /// Rank r gets the element-wise reduction of ranks 0 to r.
     template <detail::contiguous R, class Reduction>
     task<void> scan(R&& all, Reduction&& how) const {
-        static_assert(check_closure<Reduction>());
         return start_reduction(detail::collective::scan, all, std::forward<Reduction>(how));
     }
     /// Each rank gives its `part(all)`, and has all parts.
@@ -336,7 +331,6 @@ private:
     }
     template <class T, class Arg>
     static const T& checked(Arg&& value) noexcept {
-        static_assert(check_arguments<Arg>());
         const T& named = std::forward<Arg>(value);
         return named;
     }

@@ -62,13 +62,5 @@ task<ingress> start_on_every_peer(const server_options& options, const Args&... 
             return remote(where, fn<&detail::start_hosted<MakeRoutes, argument_value<Args>...>>, id, from, args...);
         });
 }
-/// The same, with a warning of a temporary that GCC 12 may destroy twice.
-template <auto MakeRoutes, class... Args>
-    requires any_unsafe_argument<Args...>
-task<ingress> start_on_every_peer(const server_options& options,
-                                  Args&&... args) {  // NOLINT(*-missing-std-forward)
-    static_assert(check_arguments<Args...>());
-    return http::start_on_every_peer<MakeRoutes>(options, std::as_const(args)...);
-}
 
 }  // namespace covey::http

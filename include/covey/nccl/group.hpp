@@ -186,7 +186,6 @@ public:
     /// What runs side by side: two ranks that send to each other would wait for ever otherwise. The function is called at once.
     template <std::invocable<gpu::batch&> F>
     task<void> batch(F&& put_operations) const {
-        static_assert(check_closure<F>());
         gpu::batch b(rank(), size());
         std::forward<F>(put_operations)(b);
         return m_epoch->run(std::move(b.m_bundle));

@@ -162,7 +162,6 @@ template <class Value>
 task<object<std::remove_cvref_t<Value>>> put(Value&& value, put_options options = {}) {
     using type = std::remove_cvref_t<Value>;
     wire::require_serializable<type>();
-    static_assert(require_safe_arguments<Value>());
     wire::detail::refuse_sliced<type>(value);
     return detail::put_value<type, std::conditional_t<std::is_lvalue_reference_v<Value>, const type&, type>>(std::forward<Value>(value),
                                                                                                              options);

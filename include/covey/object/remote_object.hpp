@@ -27,7 +27,6 @@ auto remote_object(call_options options, const F& f, Args&&... args) {
     using values = typename target::signature::values;
     static_assert(std::tuple_size_v<values> == sizeof...(Args),
                   "covey: remote_object() is called with the wrong number of arguments for this function");
-    static_assert(require_safe_arguments<Args...>());
     target::signature::template refuse_sliced<detail::is_generic_lambda<F>>(args...);
     if constexpr (!target::signature::template accepts<Args&&...>) {
         if (options.idempotent)

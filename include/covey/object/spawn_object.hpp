@@ -15,7 +15,6 @@ namespace covey {
 template <class F = detail::overloaded_name, class... Args>
     requires detail::remote_callable<F>
 auto spawn_object(call_options options, const F& f, Args&&... args) {
-    static_assert(require_safe_arguments<Args...>());
     auto call = detail::flow_starter<std::decay_t<F>>::template build<detail::flow_mode::stored>(options, f, std::forward<Args>(args)...);
     return object_future<detail::flow_result_of<F, Args...>>(detail::flow_output{std::move(call).spawn(), 0});
 }
@@ -34,7 +33,6 @@ auto spawn_objects(call_options options, const F& f, Args&&... args) {
     using result = detail::flow_result_of<F, Args...>;
     static_assert(
         requires { std::tuple_size<result>::value; }, "covey: spawn_objects() needs a function that returns a pair, tuple or array");
-    static_assert(require_safe_arguments<Args...>());
     auto call = detail::flow_starter<std::decay_t<F>>::template build<detail::flow_mode::split>(options, f, std::forward<Args>(args)...);
     const auto demand = std::move(call).spawn();
     return [&]<std::size_t... I>(std::index_sequence<I...>) {

@@ -107,20 +107,6 @@ template <class F, class... Args>
 auto try_on_every(const gang& g, const F& f, const Args&... args) {
     return detail::call_each_place<true>(g, f, args...);
 }
-/// These refuse a temporary that GCC 12 may destroy twice. @{
-template <class F, class... Args>
-    requires any_unsafe_argument<Args...>
-auto on_every(const gang& g, const F& f, Args&&... args) {
-    static_assert(check_arguments<Args...>());
-    return covey::on_every(g, f, std::as_const(args)...);
-}
-template <class F, class... Args>
-    requires any_unsafe_argument<Args...>
-auto try_on_every(const gang& g, const F& f, Args&&... args) {
-    static_assert(check_arguments<Args...>());
-    return covey::try_on_every(g, f, std::as_const(args)...);
-}
-/// @}
 
 }  // namespace covey
 

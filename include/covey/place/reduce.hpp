@@ -71,7 +71,6 @@ task<T> map_and_combine(Range inputs, Function function, T initial, Combine comb
 template <detail::map_inputs Range, class F, class T, class Combine, class... Shared>
     requires(!forwarded_argument<T>)
 task<T> map_reduce(Range&& inputs, F f, T initial, Combine&& combine, map_options options = {}, Shared&&... shared) {
-    static_assert(detail::is_not_temporary_closure<Combine, detail::callback_survives<Combine>()>());
     auto function = detail::map_function<detail::input_of<detail::map_argument<Range>>>(f, std::forward<Shared>(shared)...);
     return detail::map_and_combine(detail::taken(std::forward<Range>(inputs)), std::move(function), std::move(initial),
                                    std::forward<Combine>(combine), options, detail::map_input_noun);
@@ -79,7 +78,6 @@ task<T> map_reduce(Range&& inputs, F f, T initial, Combine&& combine, map_option
 template <detail::map_inputs Range, class F, forwarded_argument T, class Combine, class... Shared>
 task<detail::map_argument<T>> map_reduce(Range&& inputs, F f, T&& initial, Combine&& combine, map_options options = {},
                                          Shared&&... shared) {
-    static_assert(detail::is_not_temporary_closure<Combine, detail::callback_survives<Combine>()>());
     auto function = detail::map_function<detail::input_of<detail::map_argument<Range>>>(f, std::forward<Shared>(shared)...);
     return detail::map_and_combine(detail::taken(std::forward<Range>(inputs)), std::move(function), detail::taken(std::forward<T>(initial)),
                                    std::forward<Combine>(combine), options, detail::map_input_noun);

@@ -142,12 +142,6 @@ public:
             return commit_with(peers, value);
         }
     }
-    /// The same, with a warning of a temporary that GCC 12 may destroy twice.
-    template <class Group, any_unsafe_argument T>
-    task<void> commit(const Group& peers, T&& state) {
-        static_assert(check_arguments<T>());
-        return commit(peers, std::as_const(state));
-    }
 
 private:
     template <class T>
@@ -288,7 +282,6 @@ auto run_team(team_options options, detail::fn_t<F>, Args&&... args) {
     using function = detail::team_function<decltype(F)>;
     static_assert(std::is_constructible_v<typename function::arguments, Args&&...>,
                   "covey: the arguments of run_team() do not convert to the function's parameters after team&");
-    static_assert(detail::are_not_braced<Args...>());
     wire::detail::refuse_sliced_in(std::type_identity<typename function::arguments>(), args...);
     detail::request_ptr what = detail::request_of_team(options);
     return function::template lead<F>(options, std::move(what),

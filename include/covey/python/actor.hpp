@@ -27,7 +27,6 @@ public:
     /// python::call, and errc::actor_lost if the process or its host is lost and the actor has no restart left. @{
     template <result R = void, class... Args>
     task<R> call(const call_options& options, std::string_view method, Args&&... args) const {  // NOLINT(*-missing-std-forward)
-        static_assert(require_safe_arguments<Args...>());
         task<detail::reply> calling =
             detail::call_proxy(m_proxy, options, detail::request_of(detail::action::call_method, method, args...));
         covey::detail::order_ticket* const ticket = covey::detail::ticket_of(calling);
@@ -63,7 +62,6 @@ task<actor> spawn_proxy(actor_options options, request create);
 /// its `retry_on` is empty. Throws as python::call and covey::spawn_actor, which refuses `replicas`. @{
 template <class... Args>
 task<actor> spawn_actor(const actor_options& options, std::string_view type, Args&&... args) {  // NOLINT(*-missing-std-forward)
-    static_assert(require_safe_arguments<Args...>());
     return detail::spawn_proxy(options, detail::request_of(detail::action::create, type, args...));
 }
 template <class... Args>

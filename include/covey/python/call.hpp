@@ -49,7 +49,6 @@ task<R> read_result(task<reply> calling, std::string name) {
 /// errc::peer_lost if Python crashes on every attempt, and as `remote`. @{
 template <result R = void, class... Args>
 task<R> call(const call_options& options, std::string_view function, Args&&... args) {  // NOLINT(*-missing-std-forward)
-    static_assert(require_safe_arguments<Args...>());
     return detail::read_result<R>(
         detail::call_in_companion(options, {}, detail::request_of(detail::action::call_function, function, args...)),
         std::string(function));

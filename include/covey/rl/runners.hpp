@@ -81,12 +81,5 @@ task<runners> spawn_runners(runner_options options, const P& first, const Args&.
     return detail::start_runners(options, detail::pack_environment<E, detail::stored_argument<Args>...>(args...),
                                  detail::pack_policy<argument_value<P>>(first));
 }
-/// The same, with a warning of a temporary that GCC 12 may destroy twice.
-template <environment E, class P, class... Args>
-    requires any_unsafe_argument<P, Args...>
-task<runners> spawn_runners(runner_options options, P&& first, Args&&... args) {  // NOLINT(*-missing-std-forward)
-    static_assert(check_arguments<P, Args...>());
-    return rl::spawn_runners<E>(options, std::as_const(first), std::as_const(args)...);
-}
 
 }  // namespace covey::rl

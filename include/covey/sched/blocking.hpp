@@ -140,7 +140,6 @@ template <std::invocable F>
 task<detail::blocking_result<F>> blocking(F&& f) {
     static_assert(!detail::is_task<std::remove_cvref_t<std::invoke_result_t<F&>>>,
                   "blocking() takes an ordinary function: await a task directly, or move it with starts_on");
-    static_assert(detail::closure_survives<F>, "name this closure first: GCC 12 destroys it twice");
     return detail::run_blocking<F>(std::forward<F>(f), detail::side_pool_of_process());
 }
 

@@ -69,7 +69,6 @@ public:
     template <auto M = detail::default_method<T>(), class... Args>
         requires(detail::method<T, M>::template accepts<Args...>)
     auto call_with(const call_options& how, Args&&... args) const {
-        static_assert(require_safe_arguments<Args...>());
         using method = detail::method<T, M>;
         if constexpr (method::is_stream) {
             return covey::resumable(run_stream<M>(checked(), m_key, how, method::own(std::forward<Args>(args)...)));

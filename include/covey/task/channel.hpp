@@ -156,10 +156,7 @@ public:
 
     /// `co_await c.send(v)`: waits for room and gives true, or false if the channel is or gets closed. `v` is moved from
     /// only when it was sent: after false and after `stopped` it is still there.
-    send_awaiter send(T&& value) noexcept {
-        static_assert(detail::are_not_braced<T>());
-        return send_awaiter(*this, value);
-    }
+    send_awaiter send(T&& value) noexcept { return send_awaiter(*this, value); }
     /// The same for `moved(v)`.
     send_awaiter send(detail::moved_value<T> value) noexcept {
         T&& target = value;

@@ -39,8 +39,7 @@ inline constinit thread_local frame_cache this_frame_cache;
 #if defined(__clang__) && __clang_major__ < 17
 COVEY_NOINLINE  // as this_thread_state
 #endif
-    inline frame_cache&
-    frames() noexcept {
+    inline frame_cache& frames() noexcept {
     return this_frame_cache;
 }
 

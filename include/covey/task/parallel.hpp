@@ -60,7 +60,6 @@ struct invoke_value<F> {
 template <detail::loop_index A, detail::loop_index B, class F>
     requires std::invocable<F&, std::common_type_t<A, B>>
 task<void> parallel_for(A first, B last, F&& f) {
-    static_assert(detail::closure_survives<F>, "name this closure first: GCC 12 destroys it twice");
     using index = std::common_type_t<A, B>;
     using body = detail::for_body<detail::index_source<index>, F>;
     const std::uint64_t count = detail::loop_count<index>(first, last);
@@ -71,7 +70,6 @@ task<void> parallel_for(A first, B last, F&& f) {
 template <detail::loop_range R, class F>
     requires std::invocable<F&, std::iter_reference_t<detail::iterator_of<R>>>
 task<void> parallel_for(R&& range, F&& f) {
-    static_assert(detail::closure_survives<F>, "name this closure first: GCC 12 destroys it twice");
     using body = detail::for_body<decltype(detail::source_of(range)), F>;
     return detail::run_for<body>(body{detail::source_of(range), std::forward<F>(f)}, static_cast<std::uint64_t>(std::size(range)));
 }
@@ -91,7 +89,6 @@ task<T> parallel_reduce(R&& range, T init, Op&& op) {
 }
 template <detail::loop_range R, forwarded_argument T, class Op>
 task<argument_value<std::decay_t<T>>> parallel_reduce(R&& range, T&& init, Op&& op) {
-    static_assert(detail::are_not_braced<T>());
     using value = argument_value<std::decay_t<T>>;
     return detail::make_reduce<value>(detail::source_of(range), static_cast<std::uint64_t>(std::size(range)), value(std::forward<T>(init)),
                                       std::forward<Op>(op), detail::as_it_is{});
@@ -109,7 +106,6 @@ task<T> parallel_reduce(R&& range, T init, Op&& op, F&& f) {
 template <detail::loop_range R, forwarded_argument T, class Op, class F>
     requires std::invocable<F&, std::iter_reference_t<detail::iterator_of<R>>>
 task<argument_value<std::decay_t<T>>> parallel_reduce(R&& range, T&& init, Op&& op, F&& f) {
-    static_assert(detail::are_not_braced<T>());
     using value = argument_value<std::decay_t<T>>;
     return detail::make_reduce<value>(detail::source_of(range), static_cast<std::uint64_t>(std::size(range)), value(std::forward<T>(init)),
                                       std::forward<Op>(op), std::forward<F>(f));
@@ -129,7 +125,6 @@ task<T> parallel_reduce(A first, B last, T init, Op&& op, F&& f) {
 template <detail::loop_index A, detail::loop_index B, forwarded_argument T, class Op, class F>
     requires std::invocable<F&, std::common_type_t<A, B>>
 task<argument_value<std::decay_t<T>>> parallel_reduce(A first, B last, T&& init, Op&& op, F&& f) {
-    static_assert(detail::are_not_braced<T>());
     using value = argument_value<std::decay_t<T>>;
     using index = std::common_type_t<A, B>;
     const std::uint64_t count = detail::loop_count<index>(first, last);
@@ -145,7 +140,6 @@ task<argument_value<std::decay_t<T>>> parallel_reduce(A first, B last, T&& init,
 template <class... Fs>
     requires(std::invocable<Fs&> && ...)
 auto parallel_invoke(Fs&&... fs) {
-    static_assert((detail::closure_survives<Fs> && ...), "name this closure first: GCC 12 destroys it twice");
     return when_all(detail::call_as_task<typename detail::invoke_value<Fs>::type, Fs>(std::forward<Fs>(fs))...);
 }
 

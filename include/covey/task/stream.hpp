@@ -74,7 +74,6 @@ public:
     template <class U = T>
         requires std::constructible_from<T, U&&>
     to_consumer yield_value(U&& value) noexcept(std::is_nothrow_constructible_v<T, U&&>) {
-        static_assert(require_safe_arguments<U>());
         m_value.emplace(std::forward<U>(value));
         return {this};
     }

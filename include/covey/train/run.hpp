@@ -93,7 +93,6 @@ template <auto F, class... Args>
     requires trains_with<F, Args&&...>
 auto run(const run_options& options, covey::detail::fn_t<F> /*function*/, Args&&... args) {
     using function = detail::training_function<decltype(F)>;
-    static_assert(check_arguments<typename detail::argument_traits<Args>::type...>());
     const std::array<const std::string_view*, sizeof...(Args)> changeable_fields{detail::argument_traits<Args>::fields(args)...};
     const auto convert = []<class... Given>(Given&&... given) {
         wire::detail::refuse_sliced_in(std::type_identity<typename function::arguments>(), given...);

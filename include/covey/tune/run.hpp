@@ -23,7 +23,6 @@ concept trial_function = std::constructible_from<typename detail::function_of<Fu
 template <class Function, class... Args>
     requires trial_function<Function, Args...>
 task<results> run(const options& how, Function, Args&&... args) {
-    static_assert(require_safe_arguments<Args...>());
     using function = detail::function_of<Function>;
     wire::detail::refuse_sliced_in(std::type_identity<typename function::arguments>(), args...);
     return detail::run_study(how, function::template bind<Function::function>(

@@ -98,12 +98,6 @@ public:
     task<void> commit(std::int64_t step, double value, const State& state) {
         return commit_bytes(step, value, is_first_rank() ? detail::encode_state<argument_value<State>>(state) : detail::state_bytes());
     }
-    /// The same, with a warning of a temporary that GCC 12 may destroy twice.
-    template <any_unsafe_argument State>
-    task<void> commit(std::int64_t step, double value, State&& state) {  // NOLINT(*-missing-std-forward)
-        static_assert(check_arguments<State>());
-        return commit(step, value, std::as_const(state));
-    }
     /// Loads the last committed state, which with `pbt` may be a donor's, or returns false if there is none. `state` must outlive the
     /// task. Throws errc::bad_argument if another type was committed, and another exception if the checkpoint is missing or damaged.
     template <wire::serializable State>

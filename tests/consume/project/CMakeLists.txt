@@ -1,5 +1,5 @@
 # What a project that uses covey writes; CONSUME chooses between the two ways.
-cmake_minimum_required(VERSION 3.22)
+cmake_minimum_required(VERSION 4.4)
 project(consumer LANGUAGES CXX)
 
 if(CONSUME STREQUAL "fetch_content")

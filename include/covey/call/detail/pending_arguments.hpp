@@ -68,13 +68,7 @@ public:
     task<void> wait() {
         if (m_pending) m_value.emplace(co_await std::move(*m_pending));
     }
-    decltype(auto) take() noexcept {
-        if constexpr (value_survives<Kept>) {
-            return std::move(*m_value);
-        } else {
-            return covey::moved(*m_value);
-        }
-    }
+    Kept&& take() noexcept { return std::move(*m_value); }
 
 private:
     template <class T>

@@ -318,7 +318,6 @@ auto map_function(const F& f, Shared&&... shared) {
         return unshared_function<decltype(map_callee<Input>(f))>{map_callee<Input>(f)};
     } else {
         using target = call_target<F, Input, typename unborrowed<typename unmoved<std::decay_t<Shared>>::type>::type...>;
-        static_assert(are_not_braced<Shared...>());
         static_assert(target::signature::arity == 1 + sizeof...(Shared),
                       "covey: the function of a map takes one input and then the shared arguments, which follow any map_options");
         static_assert(!target::signature::reads_stream, "covey: a map with shared arguments cannot pass a stream to its function");

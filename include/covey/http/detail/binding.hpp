@@ -48,17 +48,13 @@ struct method_arguments<Handle, M> : std::type_identity<typename Handle::templat
 template <class Handle>
 concept control_safe = Handle::is_control_safe;
 
-/// How a value is moved into a call; see covey::moved.
-template <class T>
-using passed = std::conditional_t<covey::detail::value_survives<T>, T&&, covey::detail::moved_value<T>>;
-
 /// A method and its handle as a function object.
 template <auto M, class Handle>
 struct bound_method {
     /// The arguments must outlive the result, because the method may take views of them.
     template <class... Args>
-    auto operator()(Args&&... args) const {  // NOLINT(cppcoreguidelines-missing-std-forward): `passed` forwards
-        return handle.template call_with<M>(call_options{.idempotent = idempotent}, static_cast<passed<Args>>(args)...);
+    auto operator()(Args&&... args) const {
+        return handle.template call_with<M>(call_options{.idempotent = idempotent}, std::forward<Args>(args)...);
     }
     Handle handle;
     bool idempotent;
@@ -267,7 +263,7 @@ private:
     static std::tuple<Args...> read(exchange& current) {
         if (count_of<request_ref> == 0 && sizeof...(Args) == current.matched->names.size()) refuse_parameters_in_body(current);
         [[maybe_unused]] std::size_t index = 0;
-        return std::tuple<Args...>{read_argument < Args, count_of<request_ref> != 0 > (current, index)...};
+        return std::tuple<Args...>{read_argument<Args, count_of<request_ref> != 0>(current, index)...};
     }
 
     result call(std::tuple<Args...>& arguments) const { return std::apply(m_function, std::move(arguments)); }

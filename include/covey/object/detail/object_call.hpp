@@ -46,13 +46,7 @@ public:
     }
 
 private:
-    static task<handle> keep(value& result) {
-        if constexpr (value_survives<value>) {
-            return put(std::move(result));
-        } else {
-            return put(covey::moved(result));
-        }
-    }
+    static task<handle> keep(value& result) { return put(std::move(result)); }
     R call(context& ctx, Ps&&... arguments) const {
         if constexpr (TakesContext) {
             return m_f(ctx, static_cast<Ps&&>(arguments)...);

@@ -132,7 +132,8 @@ inline task<object_answer> find_object(context& ctx, object_question q) {
 inline task<landed> read_object(object_id id, std::uint64_t part, std::uint64_t place) {
     const std::shared_ptr<object_state> object = objects::of(calls_of(co_await get_context()))->find(id);
     if (object == nullptr) co_return landed(place, {}, nullptr);
-    auto [bytes, keeper] = co_await object->part(static_cast<std::size_t>(part));
+    auto found = co_await object->part(static_cast<std::size_t>(part));
+    auto& [bytes, keeper] = found;
     co_return landed(place, bytes, std::move(keeper));
 }
 

@@ -244,7 +244,8 @@ COVEY_INLINE task<std::shared_ptr<const content>> object_state::restore(std::sha
     object_memory memory = co_await take_memory(self->bytes());
     std::atomic<bool> is_whole{true};
     const auto read = [&](std::size_t i, object_part where) -> task<void> {
-        const auto [bytes, keeper] = co_await from->read(i);
+        const auto found = co_await from->read(i);
+        const auto& [bytes, keeper] = found;
         if (bytes.size() != where.bytes) is_whole = false;
         if (!is_whole) co_return;
         memory.back(where.first + where.bytes);

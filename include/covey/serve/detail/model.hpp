@@ -107,7 +107,6 @@ using stored =
 
 template <class T, class... Args>
 version version_of(Args&&... args) {
-    static_assert(require_safe_arguments<Args...>());
     (wire::detail::refuse_sliced<stored<Args>>(args), ...);
     const std::tuple<stored<Args>...> values(std::forward<Args>(args)...);
     return {1, model_factory::of<&make_model<T, stored<Args>...>>(), packed::from(values)};

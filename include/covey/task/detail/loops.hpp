@@ -423,7 +423,6 @@ template <class T, class Source, class Op, class F>
 task<T> make_reduce(Source source, std::uint64_t count, T&& init, Op&& op, F&& f) {
     static_assert(reduces<T, std::remove_reference_t<Op>, loop_result<F, typename Source::element>>,
                   "parallel_reduce needs an op that combines two values of init's type, and such a value with an element");
-    static_assert(closure_survives<Op> && closure_survives<F>, "name this closure first: GCC 12 destroys it twice");
     using body = reduce_body<Source, T, Op, F>;  // Op and F are references if the arguments are lvalues
     return run_reduce<body>(body{std::move(source), std::forward<Op>(op), std::forward<F>(f)}, count, std::move(init));
 }
