@@ -151,9 +151,9 @@ void job_controller::end_start_of_ranks(time now) {
         m_exit_code = 0;
         return;
     }
-    restart_rules rules = m_rules.restarts;
-    if (rules.is_only_for_losses && cause->what == start_trouble::kind::failed) rules.max_restarts = 0;
-    const restart_verdict verdict = judge_failure(rules, cause->exit_code, cause->reason, m_restarts, m_first_failure);
+    restart_rules applied = m_rules.restarts;
+    if (applied.is_only_for_losses && cause->what == start_trouble::kind::failed) applied.max_restarts = 0;
+    const restart_verdict verdict = judge_failure(applied, cause->exit_code, cause->reason, m_restarts, m_first_failure);
     if (!verdict.pause) {
         say("the job has failed: " + verdict.reason);
         m_exit_code = cause->exit_code;

@@ -267,7 +267,7 @@ task<outcome> function_node::compute(std::vector<flow_value> values, start_gate*
                 continue;
             }
             const bool is_repeated = answer.is == status::raised_retryable && may_retry && attempts.try_replace();
-            const bool has_had_effect = attempts.has_had_effect();
+            const bool had_effect = attempts.has_had_effect();
             if (!is_repeated) attempts.end();
             if (answer.is == status::pending) continue;
             if (answer.is == status::lost) co_return answer;
@@ -276,7 +276,7 @@ task<outcome> function_node::compute(std::vector<flow_value> values, start_gate*
                 continue;
             }
             if (caller != nullptr) caller->idle->latest.store(answer.by, std::memory_order_relaxed);
-            if (caller != nullptr && is_stored(answer) && (has_had_effect || !retain(host, what))) co_await caller->keep_results(&answer);
+            if (caller != nullptr && is_stored(answer) && (had_effect || !retain(host, what))) co_await caller->keep_results(&answer);
             ++m_attempts;
             if (answer.is == status::raised_retryable && may_retry && !is_repeated)
                 co_await send_warning(what.printer, repeats::why_not(what.how.title + " has raised one of its `retry_on`"));
