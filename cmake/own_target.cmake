@@ -9,6 +9,9 @@ function(covey_own_target name)
   if(COVEY_WERROR)
     list(APPEND warnings -Werror)
   endif()
+  if(CMAKE_CXX_COMPILER_ID STREQUAL "Clang")
+    list(APPEND warnings -Wno-c2y-extensions)  # Catch2's macros use __COUNTER__
+  endif()
   target_compile_options(${name} PRIVATE "$<$<COMPILE_LANGUAGE:CXX>:${warnings}>")
   # Without this CMake asks for the GNU dialect.
   set_target_properties(${name} PROPERTIES CXX_EXTENSIONS OFF)

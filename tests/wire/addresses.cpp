@@ -21,7 +21,7 @@ bool is_found(const T& value) {
 template <class T>
 class hiding {
 public:
-    explicit hiding(const T& value) : m_value(value) {}
+    constexpr explicit hiding(const T& value) : m_value(value) {}
     const T& get() const { return m_value; }
 
 private:

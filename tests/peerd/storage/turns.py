@@ -114,7 +114,8 @@ def shared():
     assert "another host has changed" in errors and "peerd volume kept" in errors and fetch("v")["old"] == b"b\n"
     ranks = ["--ranks", "2", "--ranks-per-host", "1", "--volume", "v=v"]
     shell("echo equal > v/old; touch v/$RANK", *ranks)
-    assert "another host has changed" in shell("echo $RANK > v/old", *ranks, "--max-restarts", "0", code=1)
+    both_have_started = f"touch {os.getcwd()}/up$RANK; {gate('up0')}; {gate('up1')}"
+    assert "another host has changed" in shell(f"{both_have_started}; echo $RANK > v/old", *ranks, "--max-restarts", "0", code=1)
 
 
 def read_only():

@@ -125,6 +125,7 @@ void log_follower::poll(observer& looking, const job_record& job, const std::vec
         }
         print_ready();
     }
+    if (m_options.tail) m_earlier_daemons = daemons_used_by(job);
     print_tail();
     for (const auto& [id, from] : m_sources) {
         if (m_options.reader || m_options.has_timestamps || m_options.task || from.lines.token() != job.token) continue;
@@ -236,6 +237,7 @@ void log_follower::require_whole(const job_record& job) const {
     for (const auto& [id, from] : m_sources) {
         if (!from.has_failed || from.lines.token() != 0) writers.erase(std::to_string(id));
     }
+    std::erase_if(writers, [this](const auto& each) { return m_earlier_daemons.contains(each.first); });
     if (!writers.empty()) fail("daemon " + printable(writers.begin()->second) + " is down or was replaced, and no other has a copy");
     if (job.shares.empty() || is_array(job.spec)) return;
     const auto is_of_last_start = [&job](const log_lines& lines) { return lines.token() == job.token || lines.token() == 0; };

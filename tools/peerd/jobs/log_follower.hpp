@@ -59,6 +59,7 @@ private:
     log_printer m_printer;
     log_options m_options;
     std::map<daemon_id, source> m_sources;
+    std::map<std::string, std::string> m_earlier_daemons;  // whose output the caller has passed over
     std::deque<log_piece> m_tail;
     std::size_t m_tail_lines = 0;
     bool m_has_warned_of_binary = false;

@@ -110,7 +110,10 @@ private:
     host_folders m_folders;
     covey::async_mutex m_recovering;  // guards the next
     std::vector<left_start> m_left;
-    std::chrono::milliseconds m_next_retention{};                            // only trim_cache uses it
+    std::chrono::milliseconds m_next_retention{};  // only trim_cache uses it
+    // Only guard_disk uses these. It ends no further job while the last one's files are still being saved, until that time.
+    std::set<std::string> m_culprit_folders;
+    std::chrono::milliseconds m_culprit_until{};
     mutable std::mutex m_mutex;                                              // guards the rest
     std::map<std::string, std::weak_ptr<common_namespaces>> m_namespaces;    // by user
     std::list<std::weak_ptr<share>> m_shares;                                // also those that have not started

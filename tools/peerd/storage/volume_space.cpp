@@ -113,7 +113,8 @@ covey::task<void> job_volumes::guard_disk() {
         m_cache.trim(true);
         if (find_shortage()) m_folders.drop_copies();
         const std::optional<disk_space> disk = find_shortage();
-        if (!disk) return;
+        const auto is_left = [](const std::string& folder) { return covey::detail::images::type_of(folder) != 0; };
+        if (!disk || (steady_ms() < m_culprit_until && std::ranges::any_of(m_culprit_folders, is_left))) return;
         std::function<void(const std::string&)> end_largest;
         std::uint64_t max_bytes = disk->reserve() / 4;
         for (const std::shared_ptr<hosted_job>& job : jobs) {
@@ -124,11 +125,13 @@ covey::task<void> job_volumes::guard_disk() {
             for (const std::string& each : folders) add_written_files(each, job->describe().since * 1000, used);
             if (!fills_disk(used, *disk) || used.bytes <= max_bytes) continue;
             max_bytes = used.bytes;
+            m_culprit_folders = folders;
             end_largest = [this, job, with = own != all.end() ? *own : nullptr](const std::string& cause) {
                 with ? with->end_for(cause) : m_host.kill_for(*job, cause);
             };
         }
         if (!end_largest) return;
+        m_culprit_until = steady_ms() + std::chrono::minutes(1);
         end_largest("it was ended because its files, " + bytes_text(max_bytes) + ", have left only " + bytes_text(disk->free) +
                     " free on the daemon's disk");
     };

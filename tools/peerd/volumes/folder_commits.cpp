@@ -122,6 +122,7 @@ covey::task<std::string> host_folders::commit_group(attempt* now) {
             now->pending.push_back(each.get());
         }
     }
+    std::ranges::sort(now->pending, {}, [](const host_folder* each) { return std::tie(each->how.name, each->how.folder); });
     std::string failure;
     if (now->which != mounted_volume::steps::publish) failure = co_await take_moment_of(now);
     if (failure.empty()) failure = co_await publish_together(now);
