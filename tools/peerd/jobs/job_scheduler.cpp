@@ -88,7 +88,8 @@ void end_rank_start(job_record& job, const std::optional<rank_trouble>& trouble,
     if (!trouble) return requeue(job, withdrawn.value_or(""), wall_ms);  // a daemon that was silent has come back
     const start_trouble& cause = *trouble;
     if (trouble->what == kind::cannot_start) return finish_job(job, job_phase::failed, cause.exit_code, cause.reason, wall_ms);
-    if (trouble->what == kind::lost) return requeue(job, cause.reason, wall_ms);
+    const bool was_only_stopped = trouble->what == kind::failed && cause.at_us == INT64_MAX && cause.exit_code == 128 + SIGTERM;
+    if (trouble->what == kind::lost || was_only_stopped) return requeue(job, cause.reason, wall_ms);
     if (trouble->what == kind::failed) return on_main_exit(job, cause.exit_code, cause.reason, wall_ms);
     if (!note_refusal(job, *trouble->share, cause.reason, wall_ms)) return;
     job.phase = job_phase::queued;
