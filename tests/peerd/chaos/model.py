@@ -11,6 +11,11 @@ ENDED = ("succeeded", "failed", "stopped")
 START_S = 10  # that a process which peerd has started may need to reach the witness
 
 
+def may_lack_open_files(plan):
+    """A periodic commit of a :shared mount leaves out the new files that are still being written."""
+    return plan.values.get("--volume", "").endswith(":shared") and "--ranks" not in plan.values
+
+
 def check_surroundings(history, plan, secrets):
     """`secrets` has all values that the owner has ever given."""
     values = plan.values
@@ -32,7 +37,7 @@ def check_surroundings(history, plan, secrets):
         wanted["left.out"] = "--working-dir" in values and "--exclude" not in values
         expect(found["files"] == {path: SENT[path] if wanted[path] else None for path in SENT}, "options", f"files {found['files']}")
         expect(found["has_folder"] == ("--volume" in values), "missing volume", f"no folder {plan.folder()}")
-        expect(found["rows"] >= found["progress"], "torn volume", f"progress {found['progress']} with {found['rows']} rows")
+        expect(found["rows"] >= found["progress"] or (not found["rows"] and may_lack_open_files(plan)), "torn volume", f"progress {found['progress']} with {found['rows']} rows")
         if "--each-line" in values:
             expect(found["arguments"] == [LINES[run.unit]], "options", f"its line is {found['arguments']}")
         if "--ranks" in values:

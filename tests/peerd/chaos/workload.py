@@ -203,7 +203,8 @@ class Workload:
         files = job and self.fetch(job.volume)
         for name in (name for name in files or () if name.endswith(".progress")):
             rows = len(files.get(name.replace(".progress", ".rows"), ""))
-            self.history.expect(rows >= int(files[name] or math.inf), "torn volume", f"{job.key} has progress {files[name]} and {rows} rows")
+            is_whole = rows >= int(files[name] or math.inf) or (rows == 0 and model.may_lack_open_files(job))
+            self.history.expect(is_whole, "torn volume", f"{job.key} has progress {files[name]} and {rows} rows")
         return files
 
     def pry(self):

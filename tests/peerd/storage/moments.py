@@ -254,6 +254,16 @@ def confined():
     assert len(versions) >= 2
 
 
+def paused_ranks():
+    """A pause is no exit. The output keeps the daemon looking at the process."""
+    start("a")
+    script = f"exec 3>> v/rows; until [ -e '{os.path.abspath('end')}' ]; do echo row >&3; echo . >&2; sleep 0.002; done"
+    shell(script, "-d", "--id", "job", "--ranks", "1", "--requeues", "0", "--volume", "v=v", "--commit-every", "1")
+    until(lambda: volumes_of("job"), lambda volumes: volumes["pauses"] >= 4)
+    Path("end").touch()
+    peerd("wait", "job")
+
+
 def failures():
     """The log and ps show the age of the last commit, and the files outlast a last commit that fails."""
     start("a")

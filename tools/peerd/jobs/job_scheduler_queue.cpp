@@ -271,6 +271,7 @@ void job_scheduler::start_queued(std::vector<job_record>& jobs, volume_queue& vo
     }
     std::vector<const job_record*> waiting;
     while (job_record* const job = round.queue.pop()) {
+        if (!job->stopped_by.empty()) continue;  // a replica that an earlier job of this round has stopped for its volume
         if (is_array(job->spec) && (startable_tasks(*job) == 0 || jobs.size() == jobs.capacity())) continue;
         std::vector<job_share> shares = place(*job, round);
         if (shares.empty()) {

@@ -305,7 +305,9 @@ void process_group::end_lingering() {
 bool process_group::update() {
     if (has_ended()) return false;
     siginfo_t end{};
-    if (!m_status && waitid(P_PID, static_cast<id_t>(m_pid), &end, WEXITED | WNOHANG | WNOWAIT) == 0 && is_end_of_child(end)) {
+    const bool has_just_exited =
+        !m_status && waitid(P_PID, static_cast<id_t>(m_pid), &end, WEXITED | WNOHANG | WNOWAIT) == 0 && is_end_of_child(end);
+    if (has_just_exited) {
         m_status = end.si_code == CLD_EXITED ? W_EXITCODE(end.si_status, 0) : W_EXITCODE(0, end.si_status);
         if (m_phase == phase::running) enter(phase::lingering, linger);
     }
@@ -325,7 +327,7 @@ bool process_group::update() {
         m_has_timed_out = m_has_timed_out || m_phase == phase::stopping;
         kill();
     }
-    return end.si_pid != 0;
+    return has_just_exited;
 }
 
 void process_group::read_output(bool is_error, const std::function<void(std::string_view)>& take) {
