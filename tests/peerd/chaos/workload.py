@@ -285,6 +285,8 @@ class Workload:
                 job.may_be_stopped |= job.command == "run" or job.input is not None
                 if job.may_be_stopped:
                     self.jobs = [each for each in self.jobs if each is not job]
+                    for waiting in [each for each in self.jobs if each.earlier is job and each.names & {"--after", "--after-any"}]:
+                        self.stop(waiting)
                 else:
                     self.peerd.insist("rerun", "-d", job.name)
 
