@@ -105,7 +105,7 @@ def task_results():
         actions = ["echo $1 > out/$1"] * 6 + [":", "echo same > out/common", "echo $1 > scratch", "echo $1 >> sent", "rm sent"]
         cases = "".join(f"{task}) {draw(actions)};;\n" for task in range(1, 41))
         write("task.sh", f'[ "$(echo *) $(cat sent)" = "sent task.sh as sent" ] || exit 9\nmkdir out\ncase $1 in\n{cases}esac\n')
-        apart = {}
+        apart: dict[str, str] = {}
         for task in range(1, 41):
             shutil.rmtree("../oracle", ignore_errors=True)
             for name in ("sent", "task.sh"):
