@@ -138,7 +138,9 @@ TEST_CASE("a class that inherits its cereal functions is found if it adds data",
     STATIC_REQUIRE(only_larger_is_found<minimal>);
     STATIC_REQUIRE(only_larger_is_found<foreign>);
     STATIC_REQUIRE(loses_members<larger<same<account>>>);
+#ifndef __clang__  // it gives no way to ask which class declares a private function
     STATIC_REQUIRE(only_larger_is_found<with_private>);
+#endif
     STATIC_REQUIRE((loses_members<mixed_in> && !loses_members<reached>));
     STATIC_REQUIRE(loses_members<larger_text>);
     STATIC_REQUIRE(loses_members<larger_implementation>);
