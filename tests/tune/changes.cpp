@@ -49,7 +49,7 @@ std::set<values> enumerate(const space& all, std::size_t points) {
         if (range.step != 0) steps = std::round((range.high - range.low) / range.step);
         std::set<values> longer;
         for (values known : found) {
-            for (double i = 0; i <= steps; ++i) {
+            for (int i = 0; i <= steps; ++i) {
                 double value = steps == 0 ? range.low : range.low + (range.high - range.low) * i / steps;
                 if (range.kind == kind::log_uniform) value = range.low * std::pow(range.high / range.low, i / steps);
                 if (applies(all, each, known)) known[each.name] = text_of({each.name, range, value});

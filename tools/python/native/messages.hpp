@@ -154,6 +154,7 @@ struct actor_plan {
 
 struct outcome {
     status is = status::returned;
+    // NOLINTNEXTLINE(bugprone-invalid-enum-default-initialization): as in std::error_code, 0 is no error
     covey::errc code{};  ///< after `failed`
     bool has_printed = false;
     covey::peer_id by{};
