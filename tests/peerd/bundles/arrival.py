@@ -275,6 +275,8 @@ def python_in_image():
     enter()
     make_python_root("root")
     copy_libraries("root", shutil.which("uv"))
+    Path("root/etc").mkdir(exist_ok=True)
+    shutil.copy("/etc/ld.so.cache", "root/etc")  # a newer compiler's libgcc_s is outside the default folders
     make_wheel("p/wheels", "upper", "one")
     write("p/pyproject.toml", '[project]\nname = "p"\nversion = "1"\nrequires-python = ">=3.9"\ndependencies = ["upper"]\n'
           '[tool.uv]\nno-index = true\npackage = true\nsources = {upper = {path = "wheels/upper-1-py3-none-any.whl"}}\n')

@@ -177,7 +177,7 @@ public class Steps {
 """)
     write("project/target/.gitignore", "*\n")
     subprocess.run("javac Steps.java && jar cfe project/target/steps.jar Steps Steps.class", shell=True, check=True)
-    compare(["java", "-jar", "target/steps.jar"])
+    compare(["java", "-jar", "target/steps.jar"], "--exclude", "!target/steps.jar")
 
 
 run_case({each.__name__: each for each in (make, snakemake, uv, node, java)}[sys.argv[1]])
