@@ -33,6 +33,8 @@ def shell_root(root):
 
 def python_root(root):
     make_python_root(root)
+    for each in Path("/lib").glob("*-linux-gnu/libdl.so.2"):  # part of the C library, which a C++ runtime may link
+        shutil.copy(each, f"{root}{each}")
     Path(root, "usr/bin/python").symlink_to("python3")
     write(f"{root}/usr/bin/pip", '#!/bin/sh\nexec python -m pip "$@"\n', 0o755)
     for marker in Path(root).glob("usr/lib/python3*/EXTERNALLY-MANAGED"):

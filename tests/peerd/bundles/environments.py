@@ -284,7 +284,7 @@ def registry():
     assert "skopeo is not in PATH" in refused("--image", f"{name}:v2", "sh", "/tool", PATH=path_without("skopeo"))
 
     script = "sh /tool; cd $COVEY_JOB_STORAGE; [ -e again ] && exit; echo > again; until [ -e go ]; do sleep 0.1; done; exit 1"
-    job = Process(PEERD, "submit", "--max-restarts", "1", "--image", f"{name}:v1", "sh", "-c", script)
+    job = Process(PEERD, "submit", "--max-restarts", "1", "--all-starts", "--image", f"{name}:v1", "sh", "-c", script)
     marker = until(lambda: list(Path("state").rglob("again")))[0]
     write("project/settings/a.conf", "two\n")
     assert push() != first
