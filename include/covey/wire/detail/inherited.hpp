@@ -62,7 +62,7 @@ inline constexpr bool is_of_smaller_base = false;
 template <class T, class Function, class Base>
 inline constexpr bool is_of_smaller_base<T, Function Base::*> = adds_data<T, Base>();
 
-/// Gives the type of a pointer to a private member function on GCC, as the plain expression does on Clang.
+/// Gives the type of a pointer to a private member function. Only GCC does so.
 template <class Function, class Base>
 auto member_pointer(Function Base::*) -> Function Base::*;
 
