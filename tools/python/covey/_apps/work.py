@@ -70,6 +70,6 @@ class Work:
 
 
 class Overrides(dict[str, Any]):
-    """A call's options. Stored calls name this class. The replicas of earlier releases ignore its attribute."""
+    """A call's options. Stored calls name this class."""
 
     context: dict[str, Any] = {}  # noqa: RUF012
