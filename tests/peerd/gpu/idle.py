@@ -1,4 +1,4 @@
-"""An idle replica gives its GPU to a job or app that waits for one (docs/reference/app-rules.md): idle.py CASE"""
+"""An idle replica gives its GPU to a job or app that waits for one (docs/how-to/apps.md): idle.py CASE"""
 
 import os
 import socket
