@@ -199,6 +199,7 @@ target_link_options(cluster_surroundings PRIVATE LINKER:--enable-new-dtags)  # s
 add_dependencies(cluster_surroundings cluster_stale_price)
 include(cluster/libraries/factor.cmake)
 include(wire/libraries/libraries.cmake)
+include(group/mpi/mpi.cmake)
 include(serve/processes/processes.cmake)
 include(peerd/peerd.cmake)
 foreach(folder IN LISTS covey_test_folders)

@@ -100,6 +100,7 @@ need_to_test() {
     need mold "a fast linker" have mold
     need libfabric-dev "an optional room, for memory of other machines (RDMA)" have_header rdma/fabric.h
     need libhwloc-dev "an optional header, which is tested too" have_header hwloc.h
+    need libopenmpi-dev,openmpi-bin "an independent implementation of messages and collectives" pkg-config --exists ompi-c
     need libeigen3-dev "covey/wire/eigen.hpp and the Cholesky example" have_header eigen3/Eigen/Core
     need libprotobuf-dev "tests covey/wire/protobuf.hpp" have_header google/protobuf/message_lite.h
 }

@@ -128,6 +128,17 @@ covey::task<std::vector<int>> collect(std::size_t ranks) {
 }
 // [/more_collectives]
 
+// [messages]
+covey::task<std::vector<int>> fill_ghost_column(std::size_t ranks) {
+    const covey::cpu_group group = co_await covey::cpu_group::join("columns", ranks);
+    const std::size_t rows = 4, width = 3, right = (group.rank() + 1) % ranks, left = (group.rank() + ranks - 1) % ranks;
+    std::vector<int> grid(rows * width, static_cast<int>(group.rank()));
+    const auto column = [&](std::size_t x) { return covey::strided(&grid[x], rows, width); };
+    co_await group.exchange(column(2), right, column(0), left);  // as MPI_Sendrecv
+    co_return grid;
+}
+// [/messages]
+
 // [group_values]
 covey::task<std::vector<std::string>> greet(std::size_t ranks) {
     const covey::cpu_group group = co_await covey::cpu_group::join("greet", ranks);
@@ -178,6 +189,8 @@ covey::task<void> all(covey::peer& self) {
     expect(scanned == 6 * (7 + 7 + 14), "counts, split and scan");
     const auto greeted = co_await covey::on_every(peers, covey::fn<greet>, peers.size());
     for (const auto& each : greeted) expect(each.value().back() == "hello from 2", "values");
+    const auto grids = co_await covey::on_every(peers, covey::fn<fill_ghost_column>, peers.size());
+    for (const auto& each : grids) expect((each.value()[9] + 1) % 3 == each.value()[10], "messages");
 
     // [start_team]
     const model trained = co_await covey::run_team({.least = 2, .most = 8}, covey::fn<train>, 10);

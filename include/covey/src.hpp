@@ -122,11 +122,12 @@
 #include <covey/group/impl/combination.ipp>
 #include <covey/group/impl/formation.ipp>
 #include <covey/group/impl/group_state.ipp>
+#include <covey/group/impl/inbox.ipp>
 #include <covey/group/impl/mailbox.ipp>
-#include <covey/group/impl/message_matcher.ipp>
+#include <covey/group/impl/messages.ipp>
 #include <covey/group/impl/operation.ipp>
+#include <covey/group/impl/outbox.ipp>
 #include <covey/group/impl/plan.ipp>
-#include <covey/group/impl/receive.ipp>
 #include <covey/group/impl/shared_rings.ipp>
 #include <covey/group/impl/transport.ipp>
 #include <covey/group/impl/values.ipp>

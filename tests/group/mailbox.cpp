@@ -102,7 +102,8 @@ TEST_CASE("a ring behaves as a queue, and says whom to wake", "[group][mailbox]"
         if (random.chance(i / 500 % 2 == 0 ? 0.7 : 0.3)) {
             std::vector<std::byte> payload(random.below(random.chance(0.5) ? 130 : ends.first->max_payload() + 1),
                                            static_cast<std::byte>(i));
-            const auto result = ends.first->write(1, {.bytes = static_cast<std::uint32_t>(payload.size())}, payload, true);
+            const parcel_header header{.bytes = static_cast<std::uint32_t>(payload.size()), .total = payload.size() + random.below(2)};
+            const auto result = ends.first->write(1, header, payload, true);
             if (result == shared_rings::write_result::full) {
                 REQUIRE(expected.size() > 4);
                 is_writer_asleep = true;
@@ -122,6 +123,20 @@ TEST_CASE("a ring behaves as a queue, and says whom to wake", "[group][mailbox]"
         if (expected.size() < 4) REQUIRE_FALSE(is_writer_asleep);
     }
     CHECK(times_full > 0);
+}
+
+TEST_CASE("an old payload is never taken for a record", "[group][mailbox]") {
+    const two_members ends;
+    // In the first lap, each word is the stamp that its cache line gets in the second.
+    std::vector<std::uint32_t> words(1008);
+    for (std::uint64_t position = 0; position < 2 * ends.first->capacity(); position = ends.second->read_from(0)) {
+        for (std::size_t i = 0; i < words.size(); ++i)
+            words[i] = static_cast<std::uint32_t>((position + ends.first->capacity() + 64 + i / 16 * 64) / 32 + 1);
+        const auto payload = std::as_bytes(std::span(words)).first(position < ends.first->capacity() ? 4 * words.size() : 0);
+        ends.first->write(1, {.bytes = static_cast<std::uint32_t>(payload.size())}, payload, false);
+        static_cast<void>(shared_rings::oldest(*ends.second, 0).pop());
+        REQUIRE_FALSE(ends.second->has_parcel(0));
+    }
 }
 
 TEST_CASE("a corrupt ring is refused, and never read beyond its end", "[group][mailbox]") {

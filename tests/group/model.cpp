@@ -19,6 +19,7 @@
 #include <cfenv>
 #include <fstream>
 #include <limits>
+#include <numeric>
 #include <thread>
 
 namespace covey_test_group_model {
@@ -202,6 +203,7 @@ task<void> send_too_much(cpu_group* g) {
     std::vector<int> data(g->rank() == 0 ? 100'000 : 10);
     task<void> call = g->rank() == 0 ? g->send(data, 1, 3) : g->receive(data, 0, 3);
     co_await std::move(call);
+    co_await g->barrier();
 }
 
 TEST_CASE("a message of the wrong size or with too large a tag is refused", "[group][model]") {
@@ -316,6 +318,12 @@ task<void> move_large(cpu_group* g) {
     co_await check_all_kinds(g, 300'000, chosen_seed());
     step beyond_window(*g, kind::broadcast, 11'000'000, chosen_seed());
     co_await beyond_window.run();
+    const std::size_t next = (g->rank() + 1) % g->size(), previous = (g->rank() + g->size() - 1) % g->size();
+    std::vector<std::size_t> message(1'400'000);
+    std::iota(message.begin(), message.end(), g->rank());
+    co_await g->send(message, next);
+    co_await g->receive(message, previous);
+    for (std::size_t i = 0; i < message.size(); ++i) require(message[i] == previous + i, "the message");
 }
 
 TEST_CASE("large payloads use the RDMA transport of objects, and the link where it fails", "[group][model]") {
@@ -334,7 +342,7 @@ TEST_CASE("large payloads use the RDMA transport of objects, and the link where 
         bytes += counted.bytes;
         for (const rdma_fallback& each : counted.fallbacks) reasons = each.reason;
     }
-    CHECK(bytes > (fault.empty() ? 22'000'000U : 0U));
+    CHECK(bytes > (fault.empty() ? 55'000'000U : 0U));
     CHECK(reasons == fault);
 }
 

@@ -31,13 +31,14 @@ inline std::uint64_t chosen_seed() {
 /// Peers in this process, one rank each.
 class ranks {
 public:
-    ranks(std::size_t n, layout how, unsigned threads = 1) {
+    ranks(std::size_t n, layout how, unsigned threads = 1, std::optional<std::uint64_t> memory = {}) {
         const char* const before = std::getenv("COVEY_LINKS");
         const std::optional<std::string> saved = before != nullptr ? std::optional<std::string>(before) : std::nullopt;
         setenv("COVEY_LINKS", how == layout::links ? "network" : "memory", 1);
         for (std::size_t i = 0; i < n; ++i) {
             peer_config config;
             config.threads = threads;
+            config.object_memory_max = memory;
             if (how == layout::hosts) config.bind = "127.0.0." + std::to_string(1 + i % (n < 6 ? 2 : 3)) + ":0";
             if (i != 0) config.join = {to_string(m_peers[0]->address())};
             m_peers.push_back(std::make_unique<peer>(std::move(config)));

@@ -6,9 +6,10 @@
 #include <covey/group/detail/buffers.hpp>
 #include <covey/group/detail/collectives.hpp>
 #include <covey/group/detail/group_state.hpp>
-#include <covey/group/detail/receive.hpp>
+#include <covey/group/detail/messages.hpp>
 #include <covey/group/detail/values.hpp>
 #include <covey/group/reduction.hpp>
+#include <covey/group/strided.hpp>
 #include <covey/task/moved.hpp>
 
 #include <concepts>
@@ -42,6 +43,7 @@ concept value_of_type = std::same_as<argument_value<Arg>, T> && wire::serializab
 /// stay in the host's memory, unchanged by others, until the operation has ended, unless an input is a temporary container; where it failed they are undefined. Everything throws
 /// errc::group_broken once a rank has died, has given up an operation, or has left while it is needed: `again` forms the group anew.
 /// A buffer is a contiguous range, or a dense Eigen matrix, array, map or block without gaps, whose shape the ranks then compare.
+/// That of a message may have gaps: a `strided`, or a block or row of a matrix.
 /// errc::bad_argument: the ranks are not at the same operation. `stopped` ends the operation and breaks the group, except for a receive.
 /// Destroying an operation without awaiting it breaks the group. A user's reduction must be associative, and gets its operands in rank order.
 /// Thread-safe but for `again`; movable. Its end tells the others that this rank has left.
@@ -201,40 +203,38 @@ public:
     task<void> all_to_all(Out&& out, counts out_sizes, In&& in, counts in_sizes) const {
         return start(with_counts(between<Out>(detail::collective::all_to_all, out, in, 0), out_sizes, in_sizes));
     }
-    /// Ends once rank `to` has received it. Messages between two ranks that have the same tag are received in the order in which they were sent.
-    /// Throws errc::bad_argument if the buffer overlaps that of an unfinished receive, as `receive` does for a send.
-    template <detail::contiguous R>
+    /// Sends a message, which begins at the call. It ends once the buffer is free again, and needs no matching receive for that: rank `to`
+    /// buffers messages of any size within its memory budget, and gets them even if this rank leaves. Messages between two ranks that
+    /// have the same tag are received in the order of their calls. Throws errc::bad_argument if the buffer overlaps that of an unfinished
+    /// receive, as `receive` does for a send.
+    template <detail::message_range R>
     task<void> send(R&& all, std::size_t to, std::size_t tag = 0) const {
-        check_no_gaps(all);
-        check_sent(all);
-        detail::operation of = detail::operation_on<detail::element_of<R>>(detail::collective::message, detail::elements_of(all).size());
-        of.counts_hash = detail::shape_of(all).key;
-        detail::group_request request{
-            .of = of, .source = bytes_of(all), .partner = check_rank(to), .tag = check_tag(tag), .is_sender = true};
-        if (detail::owning_temporary<R>) detail::keep_source(request);
-        request.loan = m_state->borrow(request.source, true);
-        detail::place_in_line place = m_state->next_message_to(request.partner, request.tag);
-        return m_state->run(of, detail::perform(*m_state, std::move(place), std::move(request)));
+        return detail::send_message(m_state, outgoing<R>(all, to, tag));
     }
-    /// The next message with this tag. As many elements as `from` sends, or errc::bad_argument at one of the two.
-    /// Receives are matched in the order of their calls, and let the sender finish while this rank awaits another operation. One that is
-    /// stopped before its message has begun to arrive takes nothing and leaves the group intact; after that it runs to its end.
-    template <detail::contiguous R>
+    /// Receives the next message with this tag. It must have as many elements as the buffer, or this throws errc::bad_argument.
+    /// Receives are matched in the order of their calls. One that is stopped before its message has begun to arrive takes nothing and
+    /// leaves the group intact; after that it runs to its end.
+    template <detail::message_range R>
     task<void> receive(R&& all, std::size_t from, std::size_t tag = 0) const {
-        check_no_gaps(all);
-        detail::group_request request = in_place(detail::collective::message, all);
-        request.partner = check_rank(from);
-        request.tag = check_tag(tag);
-        return detail::receive_message(*m_state, std::move(request));
+        return detail::receive_message(m_state, message<false>(all, from, tag));
     }
     /// As `receive`, from the rank whose message with this tag arrives first. Returns that rank. Throws errc::group_broken if all other
     /// ranks have left.
-    template <detail::contiguous R>
+    template <detail::message_range R>
     task<std::size_t> receive_any(R&& all, std::size_t tag = 0) const {
-        check_no_gaps(all);
-        detail::group_request request = in_place(detail::collective::message, all);
-        request.tag = check_tag(tag);
-        return detail::receive_any_message(*m_state, std::move(request));
+        return detail::receive_any_message(m_state, message<false>(all, 0, tag));
+    }
+    /// A `send` and a `receive` in one call, as MPI_Sendrecv. The partners may use this, or those two.
+    template <detail::message_range Out, detail::message_range In>
+    task<void> exchange(Out&& out, std::size_t to, In&& in, std::size_t from, std::size_t tag = 0) const {
+        return detail::exchange_messages(m_state, outgoing<Out>(out, to, tag), message<false>(in, from, tag));
+    }
+    /// The same in place: sends the buffer's elements, and replaces them with those that it receives.
+    template <detail::message_range R>
+    task<void> exchange(R&& all, std::size_t to, std::size_t from, std::size_t tag = 0) const {
+        detail::message_request out = message<true>(all, to, tag);
+        out.is_copied = true;
+        return detail::exchange_messages(m_state, out, message<false>(all, from, tag));
     }
     /// Ends once all ranks are here.
     task<void> barrier() const { return start({.of = {}}); }
@@ -280,6 +280,21 @@ private:
     static std::uint16_t check_tag(std::size_t tag) {
         if (tag <= max_tag) return static_cast<std::uint16_t>(tag);
         throw error(errc::bad_argument, "the tag of a message is " + std::to_string(tag) + "; use 0 to " + std::to_string(max_tag));
+    }
+
+    template <bool IsSent, class R>
+    detail::message_request message(R& all, std::size_t partner, std::size_t tag) const {
+        detail::message_request request = detail::describe_message<IsSent>(all);
+        request.partner = check_rank(partner);
+        request.tag = check_tag(tag);
+        return request;
+    }
+    /// `Given`: the type of `all` as a forwarding reference has it.
+    template <class Given, class R>
+    detail::message_request outgoing(R& all, std::size_t to, std::size_t tag) const {
+        detail::message_request request = message<true>(all, to, tag);
+        if constexpr (!detail::strided_range<R>) request.is_copied = detail::owning_temporary<Given>;
+        return request;
     }
 
     template <class Reduction = void, class R>

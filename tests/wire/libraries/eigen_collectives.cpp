@@ -57,6 +57,15 @@ task<void> use_matrices(cpu_group* g) {
     task<void> message = g->rank() == 0 ? g->send(mine, 1) : g->receive(matrix, 0);
     co_await std::move(message);
     require(matrix == numbered(1), "send");
+
+    const std::size_t other = 1 - g->rank();
+    Eigen::MatrixXd theirs = numbered(other + 1), expected = mine;
+    matrix = mine;
+    co_await g->exchange(matrix.row(0), other, other);
+    co_await g->exchange(mine.topRightCorner(1, 2), other, matrix.bottomLeftCorner(1, 2), other);
+    expected.row(0) = theirs.row(0);
+    expected.bottomLeftCorner(1, 2) = theirs.topRightCorner(1, 2);
+    require(matrix == expected, "an exchange of rows and blocks");
 }
 
 task<void> use_wrongly(cpu_group* g, int how) {

@@ -1,7 +1,6 @@
 // Runs the operations of a group.
 #pragma once
 
-#include <covey/group/detail/message_matcher.hpp>
 #include <covey/group/detail/operation.hpp>
 #include <covey/group/detail/request.hpp>
 #include <covey/task/task.hpp>
@@ -16,8 +15,6 @@ struct place_in_line;
 task<void> perform(group_state& group, place_in_line place, group_request request);
 /// Ends once all ranks have begun it. `of` must be equal on all ranks.
 task<void> all_arrive(group_state& group, place_in_line place, operation of);
-/// Ends once the receive's message is ready, and consumes nothing. Throws errc::group_broken if none can come.
-task<void> wait_for_message(group_state& group, group_ops::message_matcher::position receive);
 
 }  // namespace covey::detail
 

@@ -4,7 +4,6 @@
 #include <covey/call/service.hpp>
 #include <covey/group/detail/formation.hpp>
 #include <covey/group/detail/operation.hpp>
-#include <covey/group/detail/pending_buffers.hpp>
 #include <covey/group/detail/turns.hpp>
 #include <covey/task/event.hpp>
 #include <covey/task/task.hpp>
@@ -42,16 +41,12 @@ public:
     unstarted_operation(std::shared_ptr<group_state> group, const operation& of) noexcept : m_group(std::move(group)), m_of(of) {}
     unstarted_operation(unstarted_operation&&) noexcept = default;
     unstarted_operation& operator=(unstarted_operation&&) = delete;
-    ~unstarted_operation() {
-        if (m_group != nullptr) report_drop();
-    }
+    ~unstarted_operation();
 
     const operation& of() const noexcept { return m_of; }
     std::shared_ptr<group_state> start() noexcept { return std::move(m_group); }
 
 private:
-    void report_drop() noexcept;
-
     std::shared_ptr<group_state> m_group;
     operation m_of;
 };
@@ -73,18 +68,12 @@ public:
     /// "rank 2 (peer 00…)"
     std::string describe(std::uint32_t rank) const;
 
-    /// Maximum number of collectives in flight, and of messages to one rank with one tag. Further ones wait, which bounds what the other
-    /// ranks must buffer.
-    static constexpr std::size_t collectives_max = 64, messages_max = 64;
+    /// Maximum number of collectives in flight. Further ones wait, which bounds what the other ranks must buffer.
+    static constexpr std::size_t collectives_max = 64;
 
     /// All ranks number their collective operations alike, for they begin them in the same order.
     place_in_line next_collective() { return {m_collectives.fetch_add(1, std::memory_order_relaxed), m_collectives_line->take()}; }
     std::uint64_t collectives_called() const noexcept { return m_collectives.load(std::memory_order_relaxed); }
-    /// Numbers the messages from one rank to another. The receiver's message_matcher counts them too.
-    place_in_line next_message_to(std::uint32_t rank, std::uint16_t tag);
-
-    /// Notes the buffer of a message. Throws errc::bad_argument if a receive would write what a send has still to read.
-    pending_buffers::loan borrow(std::span<const std::byte> buffer, bool is_sender);
 
     group_ops::transport& links() const noexcept { return *m_links; }
 
@@ -98,12 +87,16 @@ public:
     void break_up_here(const std::string& why);
     /// The same for a rank that no longer has the group, with the cause that it remembers.
     void break_up_for_absent(call_service& service, std::uint32_t rank);
-    /// It is used no more. The other ranks hear of it by `watch`, once everything that this rank has sent has arrived.
+    /// The same for an operation that was destroyed without being awaited.
+    void report_drop(const operation& of) noexcept;
+    /// It is used no more. The other ranks hear of it by `watch`, once everything that this rank has sent has arrived. A message that this
+    /// rank has not received breaks the group.
     void leave() noexcept;
     /// Bracket a parcel's way over a link. @{
     void begin_flight() noexcept { ++m_flights; }
     void end_flight() noexcept;
     /// @}
+    bool has_flights() const noexcept { return m_flights != 0; }
     /// The other ranks have it, too.
     void has_formed(call_service& service);
     /// Whether it has formed at any rank, as far as this one knows. @{
@@ -141,12 +134,7 @@ public:
     [[noreturn]] void throw_left(std::uint32_t rank) const;
 
 private:
-    /// The messages from this rank to another that have one tag.
-    struct conversation {
-        std::uint64_t sent = 0;
-        std::shared_ptr<turns> line;
-    };
-
+    void refuse_unreceived() noexcept;
     static task<void> run_started(unstarted_operation unstarted, task<void> all);
     static task<void> watch(std::shared_ptr<group_state> group, call_service& service);
 
@@ -157,7 +145,6 @@ private:
     const std::uint32_t m_rank;
     std::atomic<std::uint64_t> m_collectives{0};
     const std::shared_ptr<turns> m_collectives_line = std::make_shared<turns>(collectives_max);
-    const std::shared_ptr<pending_buffers> m_buffers = std::make_shared<pending_buffers>();
     std::atomic<std::uint32_t> m_troubles{0};
     std::vector<std::atomic<std::uint32_t>> m_left_as;  // by rank: the value of m_troubles that its departure caused, or 0
     std::atomic<std::size_t> m_flights{0};
@@ -165,11 +152,14 @@ private:
     mutable std::mutex m_mutex;
     std::optional<failure> m_broken, m_first_to_leave;
     std::map<std::uint32_t, std::string> m_departures;
-    std::map<std::pair<std::uint32_t, std::uint16_t>, conversation> m_conversations;  // by rank and tag
     event m_ended, m_failed;
     stop_source m_stop;
     const std::unique_ptr<group_ops::transport> m_links;
 };
+
+inline unstarted_operation::~unstarted_operation() {
+    if (m_group != nullptr) m_group->report_drop(m_of);
+}
 
 /// Returns this peer's group with that token, or null.
 std::shared_ptr<group_state> find_group(call_service& service, std::uint64_t token);

@@ -18,10 +18,10 @@ namespace covey::detail::group_ops {
 
 /// Names an operation at one rank.
 struct operation_key {
-    /// A `waiter` is a receive that has no message yet; no parcel is addressed to it.
-    enum class role : std::uint8_t { collective, sender, receiver, waiter };
+    /// A parcel for a `receiver` belongs to a message and goes to the inbox; one for a `sender` is a grant.
+    enum class role : std::uint8_t { collective, sender, receiver };
 
-    std::uint64_t number = 0;   ///< counts the collectives, or the messages with this partner, tag and role
+    std::uint64_t number = 0;   ///< counts the collectives, the receives, or the sends to this partner
     std::uint32_t partner = 0;  ///< of a message
     std::uint16_t tag = 0;
     role is = role::collective;
@@ -30,10 +30,11 @@ struct operation_key {
 };
 
 enum class parcel_kind : std::uint8_t {
-    data,      ///< a fragment of a transfer
-    credit,    ///< the receiver has consumed the transfer up to `offset`
-    doorbell,  ///< there is news in shared memory
-    padding,   ///< the rest of a ring is unused
+    data,        ///< a fragment of a transfer
+    credit,      ///< the receiver has consumed the transfer up to `offset`
+    doorbell,    ///< there is news in shared memory
+    padding,     ///< the rest of a ring is unused
+    short_data,  ///< in a ring: data that is stored within its header
     // These two never leave their rank, and report on a fragment that was sent from the user's memory.
     arrived,
     declined  ///< RDMA failed, so it must be sent again
@@ -41,8 +42,8 @@ enum class parcel_kind : std::uint8_t {
 
 /// Sent as these 64 bytes, which have no padding. Ranks run the same program, so they agree on the layout.
 struct parcel_header {
-    std::uint64_t number = 0;  ///< with the next three, the key at the receiver
-    std::uint32_t partner = 0;
+    std::uint64_t number = 0;   ///< with the next three, the key at the receiver; of a message, the parcel's number
+    std::uint32_t partner = 0;  ///< 0 between ranks
     std::uint16_t tag = 0;
     operation_key::role is = operation_key::role::collective;
     parcel_kind kind = parcel_kind::data;
@@ -53,10 +54,6 @@ struct parcel_header {
     std::uint64_t total = 0;   ///< bytes of the transfer
 
     operation_key key() const noexcept { return {number, partner, tag, is}; }
-    /// Returns true for the parcel by which a receiver learns of a message.
-    bool begins_message() const noexcept {
-        return is == operation_key::role::receiver && kind == parcel_kind::data && step == 0 && offset == 0;
-    }
     void address(const operation_key& to) noexcept {
         number = to.number;
         partner = to.partner;

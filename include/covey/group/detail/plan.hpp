@@ -69,7 +69,7 @@ struct transfer {
     } state{};
 };
 
-enum class algorithm : std::uint8_t { none, dissemination, recursive_doubling, tree, ring, chain, direct, hierarchical, message };
+enum class algorithm : std::uint8_t { none, dissemination, recursive_doubling, tree, ring, chain, direct, hierarchical };
 
 struct plan {
     algorithm chosen = algorithm::none;

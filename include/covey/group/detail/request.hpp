@@ -3,7 +3,6 @@
 
 #include <covey/group/detail/combination.hpp>
 #include <covey/group/detail/operation.hpp>
-#include <covey/group/detail/pending_buffers.hpp>
 
 #include <cstddef>
 #include <cstdint>
@@ -30,13 +29,9 @@ struct group_request {
     std::vector<std::size_t> counts{};    ///< elements of `data` by rank, if `of.has_counts`
     std::vector<std::size_t> source_counts{};
     combination how{};
-    std::uint32_t partner = 0;  ///< of a message
-    std::uint16_t tag = 0;
-    bool is_sender = false;
     bool only_compares = false;           ///< a barrier that checks `of`, for an operation whose data goes another way
     const char* refusal = nullptr;        ///< why a collective fails with errc::bad_argument
     std::vector<std::byte> own_source{};  ///< see keep_source
-    pending_buffers::loan loan{};         ///< of a message
 };
 
 /// Copies the source, which is a temporary that may end before the operation does.

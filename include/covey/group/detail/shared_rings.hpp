@@ -25,13 +25,16 @@ struct segment_address {
 /// One member's view of the segment. Members are numbered from 0. The memory is an anonymous file that only its user may open, and
 /// ends with its last mapping. Thread-safe.
 ///
+/// A *record* is a parcel's header and payload, in whole cache lines. A *stamp* in the header, which follows from the record's position,
+/// publishes it. So a small parcel crosses between the cores as the one line that its reader polls.
+///
 /// A member that is about to sleep sets a flag and then looks once more. The member that changes a ring looks at the flag afterwards,
 /// clears it and must then wake the sleeper by other means. All four accesses are sequentially consistent, so one side sees the other.
 class shared_rings {
     struct control {
-        alignas(128) std::atomic<std::uint64_t> written;
         alignas(128) std::atomic<std::uint64_t> read;
-        std::atomic<std::uint32_t> wants_room;
+        std::atomic<std::uint32_t> wants_room, wants_drain;
+        std::atomic<std::uint64_t> granted;  // for messages; see inbox
     };
     struct alignas(128) sleep_flag {
         std::atomic<std::uint32_t> is_set;
@@ -68,14 +71,24 @@ public:
     /// `asks_for_room`: if the ring is full, its reader is to wake this member.
     write_result write(std::size_t to, const parcel_header& header, std::span<const std::byte> payload, bool asks_for_room);
 
-    bool has_parcel(std::size_t from) const noexcept {
-        const ring_end& in = m_in[from];
-        const std::uint64_t position = in.position.load(std::memory_order_relaxed);
-        // A small parcel then crosses between the cores together with the new position, and not after it.
-        __builtin_prefetch(in.data + (position & (m_capacity - 1)));
-        __builtin_prefetch(in.data + ((position + sizeof(parcel_header)) & (m_capacity - 1)));
-        return in.shared->written.load() != position;
+    /// Asks the reader to empty the ring although no operation of its own reads it. Returns true if it must be woken for that.
+    [[nodiscard]] bool ask_to_drain(std::size_t to) noexcept { return m_out[to].shared->wants_drain.exchange(1) == 0; }
+    bool take_drain_request(std::size_t from) noexcept {
+        return m_in[from].shared->wants_drain.load() != 0 && m_in[from].shared->wants_drain.exchange(0) != 0;
     }
+
+    /// Raises the total that a writer of messages was granted. Returns true if it must be woken.
+    [[nodiscard]] bool grant(std::size_t from, std::uint64_t total) noexcept;
+    /// `asks_for_more`: the next grant is to wake this member.
+    std::uint64_t granted_by(std::size_t to, bool asks_for_more) noexcept {
+        if (asks_for_more) m_out[to].shared->wants_room.store(1);
+        return m_out[to].shared->granted.load();
+    }
+
+    bool has_parcel(std::size_t from) const noexcept { return is_published(m_in[from], read_from(from)); }
+    /// Returns how many bytes this member has read from that one's ring.
+    std::uint64_t read_from(std::size_t from) const noexcept { return m_in[from].position.load(std::memory_order_relaxed); }
+    std::size_t capacity() const noexcept { return m_capacity; }
 
     /// Exclusive access to the oldest parcel from one member, in place. Throws errc::bad_message if the ring is corrupt.
     class oldest {
@@ -107,6 +120,19 @@ public:
     void announce_sleep() noexcept { m_sleeps[m_self].is_set.store(1); }
 
 private:
+    /// The stamp takes the place of `partner`, which a ring implies. A whole transfer that is as short as `offset` and `total` takes theirs.
+    static constexpr std::size_t stamp_at = offsetof(parcel_header, partner), short_payload_at = offsetof(parcel_header, offset);
+    static constexpr std::size_t max_short_payload = sizeof(parcel_header) - short_payload_at;
+
+    static std::uint32_t stamp_for(std::uint64_t position) noexcept { return static_cast<std::uint32_t>(position / 32 + 1); }
+    std::atomic_ref<std::uint32_t> stamp_in(const ring_end& ring, std::uint64_t position) const noexcept {
+        return std::atomic_ref(*reinterpret_cast<std::uint32_t*>(ring.data + (position & (m_capacity - 1)) + stamp_at));
+    }
+    bool is_published(const ring_end& ring, std::uint64_t position) const noexcept {
+        return stamp_in(ring, position).load() == stamp_for(position);
+    }
+    void publish(ring_end& out, std::uint64_t position, const parcel_header& header) const noexcept;
+
     std::uint32_t publish_cpu() noexcept;
     static std::size_t capacity_for(std::size_t members) noexcept;
     static std::size_t bytes_for(std::size_t members) noexcept;

@@ -1,8 +1,10 @@
 // How the parcels of one rank reach the others: through shared memory, over links, or by RDMA.
 #pragma once
 
+#include <covey/core/function.hpp>
+#include <covey/group/detail/inbox.hpp>
 #include <covey/group/detail/mailbox.hpp>
-#include <covey/group/detail/message_matcher.hpp>
+#include <covey/group/detail/pending_buffers.hpp>
 #include <covey/group/detail/plan.hpp>
 #include <covey/group/detail/shared_rings.hpp>
 #include <covey/task/stop.hpp>
@@ -15,6 +17,7 @@
 #include <memory>
 #include <optional>
 #include <span>
+#include <thread>
 #include <vector>
 
 namespace covey {
@@ -32,16 +35,30 @@ task<bool> await_group(std::uint64_t token);
 
 namespace covey::detail::group_ops {
 
+class outbox;
+
 /// The fragments of one operation that links are reading from the user's memory.
 struct loans {
-    stop_source recall;
+    /// Afterwards no link reads that memory. It waits at most for another thread that is in the middle of one write.
+    void recall() noexcept {
+        stop.request_stop();
+        while (count != 0) std::this_thread::yield();
+    }
+
+    stop_source stop;
     std::atomic<std::size_t> count{0};
 };
 
 /// Part of a group_state. Thread-safe after `connect` has ended.
 class transport {
 public:
+    // Link fragments of 512 KiB to 2 MiB make an all_reduce of 64 MiB 5% faster, and lose more than that at 8 MiB on two ranks.
+    static constexpr std::size_t link_fragment = 256 << 10, rdma_fragment = 2 << 20;
+
     transport(group_state& group, call_service& calls);
+    transport(const transport&) = delete;
+    transport& operator=(const transport&) = delete;
+    ~transport();
 
     /// Learns the hosts and the RDMA transports of all ranks, and maps a segment on each host. A collective, and the group's first.
     task<void> connect();
@@ -50,16 +67,20 @@ public:
     mailbox& box() noexcept { return m_box; }
     buffer_pool& buffers() noexcept { return *m_buffers; }
 
-    /// Puts a parcel that has come from a rank into the mailbox.
+    /// Returns how many bytes of a transfer may be on their way to that rank: at least four fragments. Symmetric.
+    std::size_t window_to(std::uint32_t rank, std::size_t element_bytes = 1) const noexcept;
+    /// Passes a parcel that has come over a link to the mailbox, the inbox or the outbox.
     void deliver(parcel p);
 
     // ---- messages
 
-    message_matcher& messages() noexcept { return m_messages; }
-    /// Tells the matcher if this parcel begins a message, and returns whether it does.
-    bool note_message(const parcel_header& header, std::uint32_t from);
-    /// If an operation sleeps, stages the messages whose receives are not awaited yet, because it may be waiting for their senders.
-    void stage_if_waiting();
+    inbox& incoming() noexcept { return m_inbox; }
+    outbox& outgoing() noexcept { return *m_outbox; }
+    pending_buffers& borrowed() noexcept { return m_borrowed; }
+    /// Tells the senders what the inbox has granted. Call it after each change of the inbox, without a lock.
+    void announce_grants() {
+        if (m_inbox.has_grants()) send_grants();
+    }
 
     // ---- shared memory
 
@@ -72,10 +93,17 @@ public:
     bool write(std::uint32_t to, const parcel_header& header, std::span<const std::byte> payload, bool asks_for_room);
     /// Removes a parcel from its ring.
     void pop(shared_rings::oldest& head, std::uint32_t from);
-    /// Moves a parcel from its ring to the mailbox.
+    /// Moves a parcel from its ring to the mailbox or the inbox.
     void set_aside(shared_rings::oldest& head, std::uint32_t from);
-    /// Asks for the doorbell at the next parcel, and moves those that are there already to the mailbox.
+    /// Does that with the oldest parcel from a rank. Returns false if there is none, or no ring.
+    bool read_ring(std::uint32_t from) { return member_of(from) != no_member && m_rings->has_parcel(member_of(from)) && read_oldest(from); }
+    /// Does it with all parcels that are in the rings.
+    void read_rings();
+    /// Asks for the doorbell at the next parcel, and reads the rings.
     void prepare_sleep();
+    /// Makes that rank's peer read its ring, whatever the rank is doing.
+    void ask_to_drain(std::uint32_t rank);
+    void on_doorbell();
 
     // ---- links
 
@@ -86,6 +114,8 @@ public:
     std::shared_ptr<call_channel> channel_to(std::uint32_t rank) const;
     /// Waits until there is a link to that rank, and the rank knows the group. Throws what connecting throws.
     task<void> reach(std::uint32_t rank);
+    /// Runs `then` as control work, once a rank that shares no ring is reached. A failure breaks the group.
+    void when_reached(std::uint32_t rank, unique_function<void()> then);
     /// Sends a copy. If it does not arrive, the group breaks.
     void send(const std::shared_ptr<call_channel>& channel, std::uint32_t to, const parcel_header& header,
               std::span<const std::byte> payload);
@@ -130,14 +160,21 @@ private:
     /// Returns the process of a rank whose link goes through shared memory, or 0.
     task<std::int32_t> process_of(std::uint32_t rank);
     void ring_doorbell(std::uint32_t rank);
+    bool read_oldest(std::uint32_t from);
+    void drain(std::uint32_t from);
+    void send_grants();
+    void send_grant(inbox::grant what);
 
     group_state& m_group;
     call_service& m_calls;
     topology m_hosts;
     mailbox m_box;
-    message_matcher m_messages{m_box};
     std::shared_ptr<buffer_pool> m_buffers = std::make_shared<buffer_pool>();
-    std::vector<route> m_routes;  // by rank
+    pending_buffers m_borrowed;
+    inbox m_inbox;
+    const std::unique_ptr<outbox> m_outbox;
+    std::atomic<bool> m_is_connected{false};  // a faster rank can ring before
+    std::vector<route> m_routes;              // by rank
     std::unique_ptr<shared_rings> m_rings;
     std::shared_ptr<carrier> m_carrier;
 };

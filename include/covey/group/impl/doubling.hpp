@@ -1,4 +1,4 @@
-// The steps of recursive doubling, which the planner and the shortcut for shared memory both follow.
+// The steps of recursive doubling and of a broadcast, which the planner and the shortcut for shared memory both follow.
 #pragma once
 
 #include <covey/group/detail/plan.hpp>
@@ -28,6 +28,16 @@ bool for_each_doubling_step(std::size_t size, std::size_t me, Send send, Receive
         if (!send(other) || !receive(other, me < other ? action::combine : action::combine_reversed)) return false;
     }
     return !has_extra || send(me + paired);
+}
+
+/// Calls `round(distance, gives, gets)` for the rank that is `r` positions ahead of the root, until one returns false. Returns true if
+/// none did. In a round of this binomial tree, a rank may give the data to the one that far ahead, or get it from the one that far behind.
+template <class Round>
+bool for_each_tree_round(std::size_t size, std::size_t r, Round round) {
+    for (std::size_t d = 1; d < size; d *= 2) {
+        if (!round(d, r < d && r + d < size, d <= r && r < 2 * d)) return false;
+    }
+    return true;
 }
 
 }  // namespace covey::detail::group_ops

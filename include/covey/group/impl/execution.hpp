@@ -5,14 +5,12 @@
 #include <covey/group/detail/group_state.hpp>
 #include <covey/group/detail/plan.hpp>
 #include <covey/group/detail/transport.hpp>
-#include <covey/net/detail/path.hpp>
 #include <covey/util/assert.hpp>
 
 #include <algorithm>
 #include <cstring>
 #include <map>
 #include <optional>
-#include <thread>
 #include <utility>
 #include <vector>
 
@@ -30,29 +28,25 @@ public:
         : m_group(group),
           m_links(group.links()),
           m_request(request),
-          m_key(key_of(number, request, request.partner, request.is_sender)),
-          m_remote_key(key_of(number, request, group.rank(), !request.is_sender)),
+          m_key{number},
           m_uses_rings(m_links.rings() != nullptr && request.of.element_bytes <= m_links.rings()->max_payload()),
           m_plan(plan_operation(request, m_links.hosts(), group.rank())) {
         // A small operation in shared memory usually ends without the mailbox.
         const auto is_plain = [this](const transfer& t) {
-            return t.what == transfer::kind::local || (is_by_ring(t.peer) && t.bytes <= link_fragment);
+            return t.what == transfer::kind::local || (is_by_ring(t.peer) && t.bytes <= transport::link_fragment);
         };
         if (!std::all_of(m_plan.transfers.begin(), m_plan.transfers.end(), is_plain)) reader();
     }
     execution(const execution&) = delete;
     execution& operator=(const execution&) = delete;
 
-    /// Afterwards no link reads the user's memory. It waits at most for another thread that is in the middle of one write.
     ~execution() {
-        if (m_loans == nullptr) return;
-        m_loans->recall.request_stop();
-        while (m_loans->count != 0) std::this_thread::yield();
+        if (m_loans != nullptr) m_loans->recall();
     }
 
     /// Before the first `advance`: the shortcut has done so many transfers.
     void skip(std::size_t transfers) noexcept {
-        COVEY_ASSERT(transfers == 0 || (m_plan.chosen == algorithm::recursive_doubling && transfers < m_plan.transfers.size()));
+        COVEY_ASSERT(transfers == 0 || transfers < m_plan.transfers.size());
         for (; m_first < transfers; ++m_first) {
             const std::size_t bytes = m_plan.transfers[m_first].bytes;
             state_of(m_first) = {.done = bytes, .issued = bytes, .is_issued = true, .is_done = true};
@@ -71,6 +65,7 @@ public:
             if (!state_of(i).is_done) move(i);
             if (i == m_first && state_of(i).is_done) ++m_first;
         }
+        m_links.announce_grants();  // for messages that were in the way
         if (m_first == all.size()) return state::finished;
         if (m_has_moved) return state::progressed;
         if (m_troubles != 0 && !has_mail()) {
@@ -102,25 +97,14 @@ public:
 
 private:
     static constexpr std::uint32_t nobody = UINT32_MAX;
-    // Link fragments of 512 KiB to 2 MiB make an all_reduce of 64 MiB 5% faster, and lose more than that at 8 MiB on two ranks.
-    static constexpr std::size_t link_fragment = 256 << 10, rdma_fragment = 2 << 20, max_path_window = 16 << 20;
 
     using progress = transfer::progress;
     using fragment_id = std::pair<std::size_t, std::uint64_t>;  // transfer and offset
 
-    static operation_key key_of(std::uint64_t number, const group_request& request, std::uint32_t partner, bool is_sender) noexcept {
-        if (request.of.what != collective::message || request.only_compares) return {number};
-        return {number, partner, request.tag, is_sender ? operation_key::role::sender : operation_key::role::receiver};
-    }
-
     bool has_mail() { return (m_reader || m_links.box().has_unclaimed()) && reader().has_mail(); }
     progress& state_of(std::size_t i) noexcept { return m_plan.transfers[i].state; }
     bool is_by_ring(std::uint32_t rank) const noexcept { return m_uses_rings && m_links.member_of(rank) != transport::no_member; }
-    std::size_t window(std::uint32_t rank) const noexcept {
-        const std::size_t fragment =
-            std::max<std::size_t>(m_links.has_rdma_to(rank) ? rdma_fragment : link_fragment, m_request.of.element_bytes);
-        return path_window(is_by_ring(rank) ? duration::zero() : m_links.hosts().round_trip, 4 * fragment, max_path_window);
-    }
+    std::size_t window(std::uint32_t rank) const noexcept { return m_links.window_to(rank, m_request.of.element_bytes); }
     std::size_t whole_elements(std::size_t bytes) const noexcept {
         const std::size_t each = m_request.of.element_bytes;
         return std::max(each, bytes - bytes % each);
@@ -272,7 +256,7 @@ private:
                         .bytes = static_cast<std::uint32_t>(bytes),
                         .offset = offset,
                         .total = t.bytes};
-        h.address(m_remote_key);
+        h.address(m_key);
         return h;
     }
 
@@ -290,8 +274,6 @@ private:
                 note_waiting_for(to);
                 return false;
             }
-        } else if (to == m_group.rank()) {
-            m_links.deliver({h, to, m_links.buffers().copy(bytes)});
         } else if (const std::shared_ptr<call_channel> channel = channel_to(to)) {
             m_links.send(channel, to, h, bytes);
         } else {
@@ -330,7 +312,9 @@ private:
         }
         const bool by_ring = is_by_ring(t.peer);
         const bool by_rdma = !by_ring && m_links.prefers_rdma(t.peer, t.bytes);
-        const std::size_t fragment = by_ring ? m_links.rings()->max_payload() : by_rdma ? rdma_fragment : link_fragment;
+        const std::size_t fragment = by_ring   ? m_links.rings()->max_payload()
+                                     : by_rdma ? transport::rdma_fragment
+                                               : transport::link_fragment;
         const std::size_t offset = p.issued;
         const std::size_t size = t.bytes - offset <= fragment ? t.bytes - offset : whole_elements(fragment);
         if (!may_reach(t, offset + size)) return;
@@ -340,7 +324,7 @@ private:
         }
         const std::span<const std::byte> bytes(t.from + offset, size);
         const parcel_header h = header_of(t, parcel_kind::data, offset, size);
-        const bool is_copied = by_ring || size < transport::min_lent_bytes || t.peer == m_group.rank();
+        const bool is_copied = by_ring || size < transport::min_lent_bytes;
         if (is_copied) {
             if (!send_copy(t.peer, h, bytes)) return;
         } else if (auto registration = by_rdma ? m_links.offer(t.peer, h, bytes, m_key) : std::nullopt) {
@@ -357,7 +341,7 @@ private:
     group_state& m_group;
     transport& m_links;
     const group_request& m_request;
-    const operation_key m_key, m_remote_key;
+    const operation_key m_key;
     const bool m_uses_rings;
     plan m_plan;
     std::size_t m_first = 0;  // the first transfer that is not done

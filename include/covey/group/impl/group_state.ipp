@@ -124,23 +124,9 @@ COVEY_INLINE std::string group_state::describe(std::uint32_t rank) const {
     return concat({"rank ", rank, " (peer ", to_string(m_who.members[rank]), ")"});
 }
 
-COVEY_INLINE place_in_line group_state::next_message_to(std::uint32_t rank, std::uint16_t tag) {
-    const std::lock_guard lock(m_mutex);
-    conversation& with = m_conversations[{rank, tag}];
-    if (with.line == nullptr) with.line = std::make_shared<turns>(messages_max);
-    return {with.sent++, with.line->take()};
-}
-
-COVEY_INLINE pending_buffers::loan group_state::borrow(std::span<const std::byte> buffer, bool is_sender) {
-    if (std::optional<pending_buffers::loan> loan = m_buffers->borrow(buffer, is_sender)) return std::move(*loan);
-    throw error(errc::bad_argument,
-                "a receive and a send that have not ended share a buffer, so the message could change while it is sent; use two buffers, "
-                "or await the first operation before calling the second");
-}
-
-COVEY_INLINE void unstarted_operation::report_drop() noexcept {
-    m_group->break_up_here(concat({m_group->describe(m_group->rank()), " dropped an operation without awaiting it: ", describe(m_of),
-                                   "; await every operation that you call"}));
+COVEY_INLINE void group_state::report_drop(const operation& of) noexcept {
+    break_up_here(concat({describe(m_rank), " dropped an operation without awaiting it: ", covey::detail::describe(of),
+                          "; await every operation that you call"}));
 }
 
 COVEY_INLINE task<void> group_state::run_started(unstarted_operation unstarted, task<void> all) {
@@ -247,7 +233,25 @@ COVEY_INLINE void group_state::break_up_for_absent(call_service& service, std::u
     if (!m_failed.is_set() && !service.is_closed()) service.services().spawn_control(ask_why_absent(shared_from_this(), rank));
 }
 
+/// Its send has ended, so only a broken group can tell the sender that it is lost.
+COVEY_INLINE void group_state::refuse_unreceived() noexcept {
+    try {
+        {
+            const std::lock_guard lock(m_home->calls_mutex);
+            if (m_home->calls == nullptr) return;
+            const service_host::shutdown_guard keeps_peer(m_home->calls->services());
+            if (keeps_peer) m_links->read_rings();
+        }
+        const std::optional<group_ops::inbox::unreceived_message> lost = m_links->incoming().unreceived();
+        if (!lost) return;
+        break_up_here(concat({describe(m_rank), " has left it without receiving a message of rank ", lost->from, " with tag ", lost->tag}));
+    } catch (const std::exception& e) {
+        break_up_here(e.what());
+    }
+}
+
 COVEY_INLINE void group_state::leave() noexcept {
+    if (m_is_formed && !m_failed.is_set()) refuse_unreceived();
     m_stop.request_stop();
     m_is_leaving = true;
     if (m_flights == 0 || m_failed.is_set()) m_ended.set();

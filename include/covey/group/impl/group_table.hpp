@@ -4,7 +4,9 @@
 #include <covey/call/service.hpp>
 #include <covey/group/detail/formation.hpp>
 #include <covey/group/detail/group_state.hpp>
+#include <covey/group/detail/transport.hpp>
 #include <covey/task/event.hpp>
+#include <covey/task/schedule.hpp>
 #include <covey/util/assert.hpp>
 
 #include <algorithm>
@@ -49,6 +51,13 @@ struct groups {
     };
 
     explicit groups(call_service& service) noexcept : calls(&service) {}
+    /// Messages whose sends have ended may still be on a link.
+    task<void> on_drain() {
+        for (const std::shared_ptr<group_state>& group : list()) {
+            if (group->has_flights() && !group->broken()) group->links().settle_answers();
+            while (group->has_flights() && !group->broken()) co_await schedule_after(std::chrono::milliseconds(1));
+        }
+    }
     void on_close() {
         const std::lock_guard lock(calls_mutex);
         calls = nullptr;

@@ -77,7 +77,7 @@ public:
             case collective::broadcast: broadcast(data, m_request.of.root); break;
             case collective::all_gather:
             case collective::split: all_gather(data); break;
-            case collective::message: message(); break;
+            case collective::message: refuse("a message has no plan");
             case collective::reduce: reduce(data, m_request.of.root); break;
             case collective::gather: gather(m_request.of.root); break;
             case collective::scatter: scatter(m_request.of.root); break;
@@ -179,13 +179,12 @@ private:
 
     /// `tells_all`: pairs that have no data exchange an empty message, which makes it a barrier too.
     void tree_broadcast(const circle& c, bytes data, std::uint32_t root, bool tells_all) {
-        const std::size_t r = c.steps_from(root);
-        for (std::size_t d = 1; d < c.size; d *= 2, next_phase()) {
-            const bool gives = r < d && r + d < c.size;
-            const bool gets = d <= r && r < 2 * d;
+        for_each_tree_round(c.size, c.steps_from(root), [&](std::size_t d, bool gives, bool gets) {
             if (gives || tells_all) send(c.ahead(d), gives ? data : bytes());
             if (gets || tells_all) receive(c.behind(d), gets ? data : bytes());
-        }
+            next_phase();
+            return true;
+        });
     }
 
     void tree_reduce(const circle& c, bytes data, std::uint32_t root) {
@@ -567,23 +566,6 @@ private:
             if (d % partners_per_phase == 0) next_phase();
         }
         local(part(out, out_at, m_rank), part(in, in_at, m_rank));
-    }
-
-    /// The receiver confirms the message. A large one is announced first, so that it is not buffered before its receiver is ready.
-    void message() {
-        m_plan.chosen = algorithm::message;
-        const std::uint32_t other = m_request.partner;
-        if (m_request.of.count * m_each >= 64 * kib) {
-            send(other, {});
-            receive(other, {});
-            next_phase();
-        }
-        if (m_request.is_sender) {
-            send(other, m_request.source);
-            receive(other, {});
-        } else {
-            send(other, {}, receive(other, m_request.data));
-        }
     }
 
     const group_request& m_request;

@@ -128,6 +128,15 @@ COVEY_INLINE bool shared_rings::shares_cpu() noexcept {
     return false;
 }
 
+COVEY_INLINE void shared_rings::publish(ring_end& out, std::uint64_t position, const parcel_header& header) const noexcept {
+    constexpr std::size_t after_stamp = stamp_at + sizeof(std::uint32_t);
+    std::byte* const record = out.data + (position & (m_capacity - 1));
+    const auto* const bytes = reinterpret_cast<const std::byte*>(&header);
+    std::memcpy(record, bytes, stamp_at);
+    std::memcpy(record + after_stamp, bytes + after_stamp, sizeof header - after_stamp);
+    stamp_in(out, position).store(stamp_for(position));
+}
+
 COVEY_INLINE shared_rings::write_result shared_rings::write(std::size_t to, const parcel_header& header, std::span<const std::byte> payload,
                                                             bool asks_for_room) {
     COVEY_ASSERT(payload.size() == header.bytes && payload.size() <= max_payload());
@@ -135,8 +144,10 @@ COVEY_INLINE shared_rings::write_result shared_rings::write(std::size_t to, cons
     ring_end& out = m_out[to];
     const std::lock_guard lock(out.mutex);
     const std::uint64_t position = out.position.load(std::memory_order_relaxed);
-    const std::size_t size = record_bytes(payload.size());
-    std::size_t offset = position & (m_capacity - 1);
+    const bool is_short =
+        header.kind == parcel_kind::data && header.offset == 0 && header.total == payload.size() && payload.size() <= max_short_payload;
+    const std::size_t size = record_bytes(is_short ? 0 : payload.size());
+    const std::size_t offset = position & (m_capacity - 1);
     const std::size_t skipped = offset + size > m_capacity ? m_capacity - offset : 0;
     const std::uint64_t end = position + skipped + size;
     if (end - out.seen_read > m_capacity) {
@@ -144,35 +155,50 @@ COVEY_INLINE shared_rings::write_result shared_rings::write(std::size_t to, cons
         out.seen_read = out.shared->read.load();
         if (end - out.seen_read > m_capacity) return write_result::full;
     }
-    if (skipped != 0) {
-        const parcel_header padding{.kind = parcel_kind::padding};
-        std::memcpy(out.data + offset, &padding, sizeof padding);
-        offset = 0;
-    }
-    std::memcpy(out.data + offset, &header, sizeof header);
-    if (!payload.empty()) std::memcpy(out.data + offset + sizeof header, payload.data(), payload.size());
+    // An old payload may look like the next record.
+    if (stamp_in(out, end).load(std::memory_order_relaxed) == stamp_for(end)) stamp_in(out, end).store(0, std::memory_order_relaxed);
+    parcel_header stored = header;
+    if (is_short) stored.kind = parcel_kind::short_data;
+    std::byte* const into =
+        is_short ? reinterpret_cast<std::byte*>(&stored) + short_payload_at : out.data + (skipped != 0 ? 0 : offset) + sizeof header;
+    if (!payload.empty()) std::memcpy(into, payload.data(), payload.size());
+    publish(out, position + skipped, stored);
+    if (skipped != 0) publish(out, position, {.kind = parcel_kind::padding});
     out.position.store(end, std::memory_order_relaxed);
-    out.shared->written.store(end);
     std::atomic<std::uint32_t>& sleeps = m_sleeps[to].is_set;
     return sleeps.load() != 0 && sleeps.exchange(0) != 0 ? write_result::must_wake : write_result::written;
+}
+
+COVEY_INLINE bool shared_rings::grant(std::size_t from, std::uint64_t total) noexcept {
+    control& shared = *m_in[from].shared;
+    const std::lock_guard lock(m_in[from].mutex);
+    if (total > shared.granted.load()) shared.granted.store(total);
+    return shared.wants_room.load() != 0 && shared.wants_room.exchange(0) != 0;
 }
 
 COVEY_INLINE shared_rings::oldest::oldest(shared_rings& all, std::size_t from) : m_in(all.m_in[from]), m_lock(m_in.mutex) {
     const std::uint64_t position = m_in.position.load(std::memory_order_relaxed);
     std::size_t offset = position & (all.m_capacity - 1);
-    const std::uint64_t filled = m_in.shared->written.load() - position;
-    if (filled == 0) return;
+    if (!all.is_published(m_in, position)) return;
     std::memcpy(&m_header, m_in.data + offset, sizeof m_header);
     std::size_t skipped = 0;
     if (m_header.kind == parcel_kind::padding) {
         skipped = all.m_capacity - std::exchange(offset, 0);
         std::memcpy(&m_header, m_in.data, sizeof m_header);
     }
-    const std::size_t size = record_bytes(m_header.bytes);
-    const bool is_known = m_header.kind == parcel_kind::data || m_header.kind == parcel_kind::credit;
-    if (!is_known || filled > all.m_capacity || skipped + size > filled || offset + size > all.m_capacity)
+    const bool is_short = m_header.kind == parcel_kind::short_data && m_header.bytes <= max_short_payload;
+    const bool is_known = is_short || m_header.kind == parcel_kind::data || m_header.kind == parcel_kind::credit;
+    const std::size_t size = record_bytes(is_short ? 0 : m_header.bytes);
+    if (!is_known || m_header.partner != stamp_for(position + skipped) || m_header.bytes > all.max_payload() ||
+        offset + size > all.m_capacity)
         throw error(errc::bad_message, "the group's shared memory is corrupt; look for a stray write in one of this host's ranks");
-    m_payload = m_in.data + offset + sizeof m_header;
+    m_header.partner = 0;
+    if (is_short) {
+        m_header.kind = parcel_kind::data;
+        m_header.offset = 0;
+        m_header.total = m_header.bytes;
+    }
+    m_payload = m_in.data + offset + (is_short ? short_payload_at : sizeof m_header);
     m_next = position + skipped + size;
     m_returns_room = (position ^ m_next) >= all.max_payload();
 }

@@ -65,6 +65,10 @@ public:
     void note_suspension() noexcept {
         if (m_links.rings() != nullptr) m_links.last_suspension.store(clock::now(), std::memory_order_relaxed);
     }
+    static bool worker_has_work() noexcept {
+        const local_queue* const queue = this_thread_state().queue;
+        return queue != nullptr && !queue->deque.empty();
+    }
 
 private:
     using clock = std::chrono::steady_clock;
@@ -84,10 +88,6 @@ private:
     /// Returns true if another operation of the group is ready to run, for which the other rank may be waiting.
     bool others_are_awake(bool has_reader) const noexcept {
         return m_links.box().readers() > m_links.box().sleepers() + (has_reader ? 1 : 0);
-    }
-    static bool worker_has_work() noexcept {
-        const local_queue* const queue = this_thread_state().queue;
-        return queue != nullptr && !queue->deque.empty();
     }
 
     transport& m_links;

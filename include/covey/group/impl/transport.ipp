@@ -10,10 +10,12 @@
 #include <covey/core/simulated_system.hpp>
 #include <covey/group/detail/collectives.hpp>
 #include <covey/group/detail/group_state.hpp>
+#include <covey/group/detail/outbox.hpp>
 #include <covey/group/detail/transport.hpp>
 #include <covey/mesh/view.hpp>
 #include <covey/net/detail/path.hpp>
 #include <covey/object/carrier.hpp>
+#include <covey/object/detail/budget.hpp>
 #include <covey/object/detail/rdma_service.hpp>
 #include <covey/task/frame_pool.hpp>
 #include <covey/task/schedule.hpp>
@@ -61,7 +63,8 @@ inline task<void> serve_parcel(served_call& call) {
     parcel p;
     std::memcpy(&p.header, in.raw(sizeof p.header).data(), sizeof p.header);
     const std::shared_ptr<group_state> group = find_group(calls_of(call.task()), token);
-    if (group == nullptr && p.header.kind == parcel_kind::doorbell) co_return call.reply(nullptr);
+    const bool is_grant = p.header.is == operation_key::role::sender;
+    if (group == nullptr && (is_grant || p.header.kind == parcel_kind::doorbell)) co_return call.reply(nullptr);
     if (group == nullptr) throw error(errc::group_broken, "the receiver has left the group");
     p.from = group->rank_of(call.context().caller());
     if (p.from == group->ranks()) throw error(errc::bad_message, "the sender is not a rank of this group");
@@ -80,11 +83,11 @@ inline task<void> serve_parcel(served_call& call) {
     }
     const bool is_doorbell = p.header.kind == parcel_kind::doorbell;
     if (is_doorbell) {
-        links.box().ring_doorbell();
+        links.on_doorbell();
     } else {
         links.deliver(std::move(p));
     }
-    if (is_lent || is_doorbell) co_return call.reply(nullptr);
+    if (is_lent || is_doorbell || is_grant) co_return call.reply(nullptr);
     call.reply_lazily();
 }
 
@@ -92,7 +95,7 @@ inline task<void> serve_parcel(served_call& call) {
 struct deliver_parcel {
     static const char* type_name() noexcept { return typeid(deliver_parcel).name(); }
 
-    static inline const function_entry entry{type_name(), 3, 0, true, nullptr, &serve_parcel};
+    static inline const function_entry entry{type_name(), 4, 0, true, nullptr, &serve_parcel};
     static inline const function_registration registration{entry};
     static inline const bool is_control = (function_table::instance().add_control(entry), true);
 
@@ -106,7 +109,7 @@ struct deliver_parcel {
 inline task<bool> knows_group(std::uint64_t token) { return await_group(token); }
 
 inline task<void> wake_group(std::uint64_t token) {
-    if (const auto group = find_group(calls_of(co_await get_context()), token)) group->links().box().ring_doorbell();
+    if (const auto group = find_group(calls_of(co_await get_context()), token)) group->links().on_doorbell();
 }
 
 inline std::shared_ptr<carrier> rdma_transport_of(call_service& calls) {
@@ -116,7 +119,9 @@ inline std::shared_ptr<carrier> rdma_transport_of(call_service& calls) {
 
 inline task<bool> is_running(std::uint64_t token, operation_key key) {
     const std::shared_ptr<group_state> group = find_group(calls_of(co_await get_context()), token);
-    co_return group != nullptr && group->links().box().is_running(key);
+    if (group == nullptr) co_return false;
+    // A send ends early only by breaking its group.
+    co_return key.is == operation_key::role::sender ? !group->broken() : group->links().box().is_running(key);
 }
 
 using header_bytes = std::array<std::byte, sizeof(parcel_header)>;
@@ -144,7 +149,7 @@ inline task<bool> read_parcel(context& about, std::uint64_t token, header_bytes 
     if (!is_valid) co_return false;
     rdma_service::of(calls).count_read(p.header.bytes);
     p.payload = std::move(*target);
-    group->links().box().deliver(std::move(p));
+    group->links().deliver(std::move(p));
     co_return true;
 }
 
@@ -164,6 +169,7 @@ inline task<void> request_read(std::shared_ptr<group_state> group, std::uint32_t
     try {
         const bool was_read = co_await remote(on(there), control_fn<read_parcel>(), group->who().token, raw, where, owner);
         if (!was_read) group->links().pause_rdma(to);
+        if (owner.is == operation_key::role::sender) co_return group->links().outgoing().on_offer_end(to, header, was_read);
         report_fragment(*group, to, header, owner, was_read ? parcel_kind::arrived : parcel_kind::declined);
     } catch (const std::exception& e) {
         group->break_up(calls, e.what(), there);
@@ -224,7 +230,7 @@ public:
         m_payload = payload;
         m_owner = owner;
         m_loans = std::move(of);
-        m_task.stop = m_loans->recall.get_token();
+        m_task.stop = m_loans->stop.get_token();
     }
 
     static void launch(std::unique_ptr<flight> owned, std::shared_ptr<call_channel> channel) noexcept {
@@ -272,6 +278,9 @@ private:
             if (!m_calls.is_closed()) m_calls.services().spawn_control(ring_until_heard(m_group, m_to));
             return;
         }
+        // A rank that has left needs no grant, and may be gone.
+        if (m_header.is == operation_key::role::sender && (m_group->has_left(m_to) || m_calls.has_gone(m_group->who().members[m_to])))
+            return;
         const peer_id there = m_group->who().members[m_to];
         try {
             std::rethrow_exception(failure);
@@ -301,7 +310,14 @@ private:
 // ---- setting up
 
 COVEY_INLINE transport::transport(group_state& group, call_service& calls)
-    : m_group(group), m_calls(calls), m_hosts(group.ranks()), m_routes(group.ranks()) {}
+    : m_group(group),
+      m_calls(calls),
+      m_hosts(group.ranks()),
+      m_inbox(m_box, *m_buffers, object_budget::memory_max()),
+      m_outbox(std::make_unique<outbox>(group, *this)),
+      m_routes(group.ranks()) {}
+
+COVEY_INLINE transport::~transport() = default;
 
 template <class T>
 task<void> transport::share_with_all(std::vector<T>& by_rank) {
@@ -342,6 +358,8 @@ COVEY_INLINE task<void> transport::connect() {
     if (m_hosts.hosts() < all.size()) co_await map_segment();
     for (std::uint32_t rank = 0; rank < all.size(); ++rank)
         m_routes[rank].has_rdma = mine.rdma != 0 && all[rank].rdma == mine.rdma && rank != m_group.rank() && member_of(rank) == no_member;
+    m_is_connected = true;
+    on_doorbell();
 }
 
 COVEY_INLINE task<std::int32_t> transport::process_of(std::uint32_t rank) {
@@ -394,43 +412,38 @@ COVEY_INLINE task<void> transport::map_segment() {
     }
 }
 
+COVEY_INLINE std::size_t transport::window_to(std::uint32_t rank, std::size_t element_bytes) const noexcept {
+    constexpr std::size_t max_path_window = 16 << 20;
+    const std::size_t fragment = std::max(has_rdma_to(rank) ? rdma_fragment : link_fragment, element_bytes);
+    return path_window(member_of(rank) != no_member ? duration::zero() : m_hosts.round_trip, 4 * fragment, max_path_window);
+}
+
 COVEY_INLINE void transport::deliver(parcel p) {
-    // The matcher comes first: once the parcel is in the mailbox, its operation may end.
-    const bool begins_message = note_message(p.header, p.from);
-    m_box.deliver(std::move(p));
-    if (begins_message) stage_if_waiting();
+    if (p.header.is == operation_key::role::collective) return m_box.deliver(std::move(p));
+    if (p.header.is == operation_key::role::sender) return m_outbox->resume(p.from, p.header.offset);
+    const std::span<const std::byte> payload(p.payload.data(), p.header.bytes);
+    m_inbox.add(p.from, p.header, payload, std::move(p.payload));
+    announce_grants();
 }
 
 // ---- messages
 
-/// Receives a message into a buffer of the library, unless its receive has been awaited meanwhile.
-inline task<void> stage_message(std::shared_ptr<group_state> group, operation_key key) {
-    transport& links = group->links();
-    const std::optional<operation> of = links.messages().begin_staging(key);
-    if (!of) co_return;
-    try {
-        const std::size_t bytes = of->count * of->element_bytes;
-        message_matcher::staged_message staged{*of, links.buffers().take(bytes)};
-        group_request request{.of = *of, .data = {staged.payload.data(), bytes}, .partner = key.partner, .tag = key.tag};
-        task<void> receiving = group->run(*of, perform(*group, {key.number, {}}, std::move(request)));
-        co_await std::move(receiving);
-        links.messages().end_staging(key, std::move(staged));
-    } catch (const std::exception& e) {
-        group->break_up_here(e.what());  // the receive reports it
-    } catch (const stopped&) {
-        // `run` has broken the group.
+COVEY_INLINE void transport::send_grants() {
+    for (const inbox::grant& each : m_inbox.take_grants()) send_grant(each);
+}
+
+COVEY_INLINE void transport::send_grant(inbox::grant what) {
+    if (what.to == m_group.rank()) {
+        m_outbox->resume(what.to);
+    } else if (member_of(what.to) != no_member) {
+        if (m_rings->grant(member_of(what.to), what.total)) ring_doorbell(what.to);
+    } else if (m_group.has_left(what.to)) {
+        return;
+    } else if (const std::shared_ptr<call_channel> channel = channel_to(what.to)) {
+        send(channel, what.to, {.is = operation_key::role::sender, .kind = parcel_kind::credit, .offset = what.total}, {});
+    } else {
+        when_reached(what.to, [this, what] { send_grant(what); });
     }
-}
-
-COVEY_INLINE bool transport::note_message(const parcel_header& header, std::uint32_t from) {
-    if (!header.begins_message() || header.partner != from) return false;
-    m_messages.note_arrival(header.key());
-    return true;
-}
-
-COVEY_INLINE void transport::stage_if_waiting() {
-    if (!m_messages.has_due() || m_box.sleepers() == 0 || m_calls.is_closed()) return;
-    for (const operation_key& key : m_messages.take_due()) m_calls.services().spawn_control(stage_message(m_group.shared_from_this(), key));
 }
 
 // ---- shared memory
@@ -446,19 +459,52 @@ COVEY_INLINE void transport::pop(shared_rings::oldest& head, std::uint32_t from)
 }
 
 COVEY_INLINE void transport::set_aside(shared_rings::oldest& head, std::uint32_t from) {
-    deliver({head.header(), from, m_buffers->copy(head.payload())});
+    if (head.header().is == operation_key::role::receiver) {
+        m_inbox.add(from, head.header(), head.payload());
+    } else {
+        m_box.deliver({head.header(), from, m_buffers->copy(head.payload())});
+    }
     pop(head, from);
 }
 
-COVEY_INLINE void transport::prepare_sleep() {
-    if (m_rings == nullptr) return;
-    m_rings->announce_sleep();
-    for (const std::uint32_t rank : m_hosts.neighbours(m_group.rank())) {
-        while (rank != m_group.rank() && m_rings->has_parcel(member_of(rank))) {
-            shared_rings::oldest head(*m_rings, member_of(rank));
-            if (head) set_aside(head, rank);
-        }
+COVEY_INLINE bool transport::read_oldest(std::uint32_t from) {
+    {
+        shared_rings::oldest head(*m_rings, member_of(from));
+        if (!head) return false;
+        set_aside(head, from);
     }
+    announce_grants();
+    return true;
+}
+
+/// It stops after what the ring can hold, however fast the writer is.
+COVEY_INLINE void transport::drain(std::uint32_t from) {
+    if (member_of(from) == no_member) return;
+    const std::uint64_t end = m_rings->read_from(member_of(from)) + m_rings->capacity();
+    while (m_rings->read_from(member_of(from)) < end && read_ring(from)) {}
+}
+
+COVEY_INLINE void transport::read_rings() {
+    if (m_rings == nullptr) return;
+    for (const std::uint32_t rank : m_hosts.neighbours(m_group.rank())) drain(rank);
+}
+
+COVEY_INLINE void transport::prepare_sleep() {
+    if (m_rings != nullptr) m_rings->announce_sleep();
+    read_rings();
+}
+
+COVEY_INLINE void transport::ask_to_drain(std::uint32_t rank) {
+    if (m_rings->ask_to_drain(member_of(rank))) ring_doorbell(rank);
+}
+
+COVEY_INLINE void transport::on_doorbell() {
+    m_box.ring_doorbell();
+    if (!m_is_connected || m_rings == nullptr) return;
+    for (const std::uint32_t rank : m_hosts.neighbours(m_group.rank())) {
+        if (rank != m_group.rank() && m_rings->take_drain_request(member_of(rank))) drain(rank);
+    }
+    m_outbox->on_doorbell();
 }
 
 COVEY_INLINE void transport::ring_doorbell(std::uint32_t rank) {
@@ -488,6 +534,21 @@ COVEY_INLINE task<void> transport::reach(std::uint32_t rank) {
         m_routes[rank].knows_group = is_known;
     }
     co_await m_calls.connect(there, never, deliver_parcel::get());
+}
+
+inline task<void> run_when_reached(std::shared_ptr<group_state> group, std::uint32_t rank, unique_function<void()> then) {
+    call_service& calls = calls_of(co_await get_context());
+    try {
+        if (rank != group->rank() && group->links().member_of(rank) == transport::no_member) co_await group->links().reach(rank);
+        then();
+    } catch (const std::exception& e) {
+        if (!group->has_left(rank)) group->break_up(calls, e.what(), group->who().members[rank]);
+    }
+}
+
+COVEY_INLINE void transport::when_reached(std::uint32_t rank, unique_function<void()> then) {
+    if (m_calls.is_closed()) return void(m_group.fail("this peer has left the mesh", m_calls.self()));
+    m_calls.services().spawn_control(run_when_reached(m_group.shared_from_this(), rank, std::move(then)));
 }
 
 COVEY_INLINE void transport::send(const std::shared_ptr<call_channel>& channel, std::uint32_t to, const parcel_header& header,

@@ -1,0 +1,12 @@
+# The oracle of group/messages.cpp, which skips its case without it. Open MPI is not built for sanitizers.
+find_package(PkgConfig QUIET)
+if(PkgConfig_FOUND AND COVEY_SANITIZE STREQUAL "none")
+  pkg_check_modules(covey_openmpi QUIET IMPORTED_TARGET ompi-c)
+endif()
+if(TARGET PkgConfig::covey_openmpi)
+  add_executable(group_on_mpi ${CMAKE_CURRENT_LIST_DIR}/on_mpi.cpp)
+  target_include_directories(group_on_mpi PRIVATE ${CMAKE_CURRENT_SOURCE_DIR})
+  target_link_libraries(group_on_mpi PRIVATE covey::compiled PkgConfig::covey_openmpi)
+  covey_test_code(group_on_mpi PRECOMPILED none)
+  add_dependencies(test_group group_on_mpi)
+endif()
