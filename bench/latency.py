@@ -25,6 +25,15 @@ PROGRAM = os.environ.get("COVEY_BENCH_PROGRAM", str(BIN / "latency_program"))
 PLAIN_TCP = Path(__file__).resolve().parent / "support" / "plain_tcp.py"
 MPIRUN = ["mpirun", "--allow-run-as-root", "--mca", "pml", "ob1", "--mca", "osc", "sm"]
 Measurement = Callable[[], float]
+# The name, the program's case, the doubles in a message, and by how much the rounds are divided.
+HALO_CASES = [
+    ("ping-pong of 8 B", "ping_pong", 1, 1),
+    ("ping-pong of 4 KiB", "ping_pong", 512, 2),
+    ("ping-pong of 1 MiB", "ping_pong", 131_072, 100),
+    ("exchange of 512 B with both neighbours", "exchange", 64, 1),
+    ("Jacobi step on 64 x 64 cells", "solver", 64, 2),
+    ("Jacobi step on 256 x 256 cells", "solver", 256, 10),
+]
 
 
 def figures(command: Sequence[str | Path], env: dict[str, str] | None = None) -> list[float]:
@@ -149,6 +158,34 @@ class Cases:
         print("covey:", *sorted(ours), "\nOpen MPI:", *sorted(theirs))
         return [row("first 5,000 all_reduces of 8 B, 9 runs of 10", "us", [sorted(ours)[8]], "Open MPI", [sorted(theirs)[8]], "<= 1.50 x")]
 
+    def halos(self, where: str, rounds: int, goals: Sequence[str], ours: Callable[..., float], theirs: Callable[..., float]) -> list[Row]:
+        def compare(name: str, what: str, doubles: int, divisor: int, goal: str) -> Row:
+            words = (what, str(doubles), str(max(10, rounds // divisor)))
+            times = in_turn(self.repeat, lambda: ours(*words), lambda: theirs(*words))
+            return row(f"{name}, {where}", "us", times[0], "Open MPI", times[1], f"<= {goal} x")
+
+        return [compare(*case, goal) for case, goal in zip(HALO_CASES, goals, strict=True)]
+
+    def halos_on_one_host(self, where: str, rounds: int, goals: Sequence[str], links: str, btl: str) -> list[Row]:
+        """Both sides have their defaults, with which Open MPI pins its ranks and polls."""
+        host, env = self.net.hosts[0], {**os.environ, "COVEY_LINKS": links}
+        mpi = [*MPIRUN, "--mca", "btl", f"self,{btl}", "--mca", "btl_tcp_if_include", "lo", "-n", "2", PROGRAM, "mpi"]
+        return self.halos(
+            where, rounds, goals,
+            lambda *words: figures(host.command(PEERD, "run", "-n", "2", "--threads", "1", PROGRAM, *words), env)[0],
+            lambda *words: figures(host.command(*mpi, *words))[0],
+        )  # fmt: skip
+
+    def halos_in_memory(self) -> list[Row]:
+        return self.halos_on_one_host("shared memory", 100_000, ["1.20", "0.50", "0.50", "1.20", "1.10", "1.10"], "memory", "vader")
+
+    def halos_over_tcp(self) -> list[Row]:
+        return self.halos_on_one_host("TCP", 10_000, ["1.10"] * 6, "network", "tcp")
+
+    def halos_on_four_hosts(self) -> list[Row]:
+        self.net.set_round_trip(1)
+        return self.halos("4 hosts at 1 ms", 300, ["1.10"] * 6, lambda *words: self.covey(self.net.hosts, *words), self.mpi)
+
     def cpu_limit(self) -> list[Row]:
         """One of two peers computes for 80 µs while the other waits, so a limit of one CPU should cost nothing."""
 
@@ -193,6 +230,7 @@ class Cases:
 
 def main() -> None:
     names = ["delays", "transfers", "maps", "reductions", "first_reductions", "cpu_limit", "start"]
+    names += ["halos_in_memory", "halos_over_tcp", "halos_on_four_hosts"]
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--only", nargs="+", choices=names, default=names)
     parser.add_argument("--repeat", type=int, default=3)

@@ -2,6 +2,7 @@
 //   path object|argument|stream MIB        MiB/s from one peer to the other, on a new link
 //   path map CALLS                         calls of 1 ms per second
 //   path all_reduce|mpi BYTES ROUNDS       microseconds for each
+//   path [mpi] ping_pong|exchange|solver DOUBLES ROUNDS    the same; see halo_case
 //   path uneven_calls|uneven_ranks US      microseconds for each call or all_reduce while one of two peers computes so long
 //   path first                             the time of day at which every peer has answered a call
 #include "cases.hpp"
@@ -11,9 +12,12 @@
 #include <covey/covey.hpp>
 #include <covey/group/cpu_group.hpp>
 
+#include <array>
 #include <ctime>
 #include <numeric>
+#include <optional>
 #include <ranges>
+#include <span>
 
 namespace bench {
 
@@ -96,6 +100,13 @@ covey::task<double> transfer(std::string how, covey::peer_id other, std::size_t 
     co_return static_cast<double>(size) / mib / watch.seconds();
 }
 
+std::optional<halo_case> halo_case_of(std::span<const std::string> words) {
+    constexpr std::array names{"ping_pong", "exchange", "solver"};
+    const auto at = std::ranges::find(names, words.size() == 3 ? words[0] : "");
+    if (at == names.end()) return std::nullopt;
+    return halo_case{static_cast<halo_case::kind>(at - names.begin()), std::stoul(words[1]), std::stoi(words[2])};
+}
+
 covey::task<double> measure(std::vector<std::string> words, std::vector<covey::member> peers) {
     const std::string& what = words.at(0);
     if (what == "first") {
@@ -105,6 +116,12 @@ covey::task<double> measure(std::vector<std::string> words, std::vector<covey::m
         co_return static_cast<double>(peers.size());
     }
     const std::size_t size = std::stoul(words.at(1));
+    if (const std::optional<halo_case> halo = halo_case_of(words)) {
+        const auto times = co_await covey::on_every(peers, covey::fn<run_covey_halo>, peers.size(), *halo);
+        double at_first_rank = 0;
+        for (const auto& each : times) at_first_rank += each.value();
+        co_return at_first_rank;
+    }
     if (what == "all_reduce") {
         const auto times = co_await covey::on_every(peers, covey::fn<reduce_as_rank>, peers.size(), size, std::stoi(words.at(2)));
         co_return times.front().value();
@@ -131,6 +148,7 @@ covey::task<int> measure_and_print(std::vector<std::string> words, std::vector<c
 
 int main(int argc, char** argv) {
     const std::vector<std::string> words(argv + 1, argv + argc);
+    if (words.size() == 4 && words[0] == "mpi") return bench::run_mpi_halo(bench::halo_case_of(std::span(words).subspan(1)).value());
     if (words.size() == 3 && words[0] == "mpi") return bench::run_mpi_reductions({std::stoul(words[1]), std::stoi(words[2])});
     return covey::run(argc, argv, [&words](covey::peer& self) { return bench::measure_and_print(words, self.members()); });
 }

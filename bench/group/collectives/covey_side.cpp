@@ -16,10 +16,6 @@ namespace bench {
 
 namespace {
 
-covey::task<void> exchange(const covey::cpu_group* g, buffers* b) {
-    co_await covey::when_all(g->send(b->data, (b->rank + 1) % b->ranks), g->receive(b->other, (b->rank + b->ranks - 1) % b->ranks));
-}
-
 covey::task<void> call(const covey::cpu_group& g, buffers& b) {
     switch (b.what) {
         case operation::all_reduce: return g.all_reduce(b.data, covey::sum);
@@ -32,7 +28,7 @@ covey::task<void> call(const covey::cpu_group& g, buffers& b) {
         case operation::scatter: return g.scatter(b.data, std::span(b.other).first(b.part));
         case operation::all_to_all: return g.all_to_all(b.data, b.other);
         case operation::all_to_all_counts: return g.all_to_all(b.data, b.out_counts, b.other, b.in_counts);
-        case operation::send_receive: return exchange(&g, &b);
+        case operation::send_receive: return g.exchange(b.data, (b.rank + 1) % b.ranks, b.other, (b.rank + b.ranks - 1) % b.ranks);
         case operation::barrier: break;
     }
     return g.barrier();

@@ -40,13 +40,9 @@ void call(buffers& b, const vector_layout& out, const vector_layout& in) {
             MPI_Alltoallv(data, out.counts.data(), out.offsets.data(), MPI_FLOAT, other, in.counts.data(), in.offsets.data(), MPI_FLOAT,
                           all);
             break;
-        case operation::send_receive: {
-            MPI_Request sending = MPI_REQUEST_NULL;
-            MPI_Issend(data, count, MPI_FLOAT, next, 0, all, &sending);  // synchronous, as covey's send is
-            MPI_Recv(other, count, MPI_FLOAT, previous, 0, all, MPI_STATUS_IGNORE);
-            MPI_Wait(&sending, MPI_STATUS_IGNORE);
+        case operation::send_receive:
+            MPI_Sendrecv(data, count, MPI_FLOAT, next, 0, other, count, MPI_FLOAT, previous, 0, all, MPI_STATUS_IGNORE);
             break;
-        }
         case operation::barrier: MPI_Barrier(all); break;
     }
 }
