@@ -7,6 +7,7 @@
 #include <atomic>
 #include <numeric>
 #include <thread>
+#include <utility>
 
 namespace covey_test_flow_order {
 
@@ -88,11 +89,21 @@ task<int> tree(peer_id) {
     }
     return total_of(std::move(all));
 }
-task<int> fold(peer_id) {
-    std::vector<block_future> all = loads();
+task<int> fold_of(std::vector<block_future> all) {
     for (std::size_t i = 1; i < all.size(); ++i) all[0] = spawn_object(fn<sum>, all[i], all[0]);
     all.resize(1);
     return total_of(std::move(all));
+}
+task<int> fold(peer_id) { return fold_of(loads()); }
+/// Ends once the other loads have come to a halt, like one whose thread is preempted.
+block slow_load(int value) {
+    for (int before = -1; std::exchange(before, alive.value()) != alive.value();) std::this_thread::sleep_for(100ms);
+    return load(value);
+}
+task<int> fold_with_slow_input(peer_id other) {
+    std::vector<block_future> all{spawn_object(on(other), fn<slow_load>, 0)};
+    for (int i = 1; i < count; ++i) all.push_back(spawn_object(fn<load>, i));
+    return fold_of(std::move(all));
 }
 task<int> diamonds(peer_id) {
     std::vector<block_future> left = loads(), right;
@@ -154,7 +165,8 @@ TEST_CASE("dataflow holds producers back at its share of the object memory", "[d
     const std::size_t size = GENERATE(1U, 2U);
     group peers(size, small_store());
     int number = 0;
-    for (const auto graph : {pairs, consumers_need_resources, large_after_small, tree, fold, consumers_come_late, mapped}) {
+    for (const auto graph :
+         {pairs, consumers_need_resources, large_after_small, tree, fold, consumers_come_late, mapped, fold_with_slow_input}) {
         INFO("graph " << number++ << " on " << size << " peers");
         alive.reset();
         CHECK(peers[0].run(start(graph, peers.id(size - 1))) == sum_of_loads);

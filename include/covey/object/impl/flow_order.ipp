@@ -43,6 +43,7 @@ struct flow_node {
     std::size_t readers = 0;     // unfinished consumers
     std::uint64_t depth = 0, number = 0;
     std::uint64_t source_number = 0;  // in its lane, while it is queued and reads no object
+    std::size_t computing_index = 0;  // in flow_order::m_computing, while is_computing
     std::uint64_t stamp = 0;          // later ones go first
     std::uint64_t expected_bytes = 0, bytes = 0;
     state at = state::waiting;
@@ -140,6 +141,7 @@ private:
     std::size_t queue_limit(const flow_lane& lane, const flow_node& node) const noexcept;
     bool has_room(const flow_lane& lane, const flow_node& node) const noexcept;
     bool exceeds_limit(const flow_node& node) const noexcept;
+    bool expects_consumer() const noexcept;
     bool waits_for_consumers(const flow_node& node) const noexcept;
 
     std::mutex m_mutex;
@@ -153,8 +155,8 @@ private:
     std::uint64_t m_unread = 0;    // of those that have an unfinished consumer
     std::uint64_t m_expected = 0;  // of released calls
     std::size_t m_held = 0;
-    std::size_t m_active_consumers = 0;  // released, and reading objects
-    std::size_t m_computing = 0;
+    std::size_t m_active_consumers = 0;   // released, and reading objects
+    std::vector<flow_node*> m_computing;  // bounded by the lanes' queues
     std::uint64_t m_clock = 0;
     int m_idle_ticks = 0, m_idle_limit = min_idle_ticks;
     bool m_is_watched = false, m_is_closed = false;
@@ -194,9 +196,22 @@ inline bool flow_order::exceeds_limit(const flow_node& node) const noexcept {
     return 2 * freed < node.estimate();
 }
 
+/// Returns true if a consumer is at work, or lacks only inputs that are being computed.
+inline bool flow_order::expects_consumer() const noexcept {
+    if (m_active_consumers != 0) return true;
+    std::map<const flow_node*, std::size_t> coming;  // by consumer
+    for (const flow_node* const input : m_computing) {
+        for (std::size_t i = 0; i < std::min<std::size_t>(input->consumers.size(), max_search); ++i) {
+            const std::shared_ptr<flow_node> consumer = input->consumers[i].lock();
+            if (consumer != nullptr && consumer->at == state::waiting && ++coming[consumer.get()] == consumer->missing) return true;
+        }
+    }
+    return false;
+}
+
 /// Returns true if the result would only join others that wait for slower consumers.
 inline bool flow_order::waits_for_consumers(const flow_node& node) const noexcept {
-    if (m_active_consumers == 0 || m_unread + m_expected + node.estimate() <= m_limit) return false;
+    if (m_unread + m_expected + node.estimate() <= m_limit || !expects_consumer()) return false;
     for (const auto& [key, lane] : m_lanes) {
         if (&lane != node.lane && lane.queued >= 2 * lane.threads && lane.consumer_depth > node.depth) return true;
     }
@@ -295,11 +310,14 @@ inline void flow_order::make_ready(flow_node& node) {
 inline void flow_order::set_computing(flow_node& node, bool is_computing) noexcept {
     if (std::exchange(node.is_computing, is_computing) == is_computing) return;
     if (is_computing) {
-        ++m_computing;
+        node.computing_index = m_computing.size();
+        m_computing.push_back(&node);
         ++node.lane->computing;
     } else {
-        COVEY_ASSERT(m_computing != 0 && node.lane->computing != 0);
-        --m_computing;
+        COVEY_ASSERT(m_computing.at(node.computing_index) == &node && node.lane->computing != 0);
+        m_computing.back()->computing_index = node.computing_index;
+        m_computing[node.computing_index] = m_computing.back();
+        m_computing.pop_back();
         --node.lane->computing;
     }
 }
@@ -509,7 +527,7 @@ inline bool flow_order::on_tick() {
     }
     if (m_stored + m_expected < m_limit / 2) m_idle_limit = min_idle_ticks;
     // Calls may depend on each other in ways that the graph does not show.
-    if (first != nullptr && m_computing == 0 && ++m_idle_ticks >= m_idle_limit) {
+    if (first != nullptr && m_computing.empty() && ++m_idle_ticks >= m_idle_limit) {
         m_idle_ticks = 0;
         m_idle_limit = std::min(2 * m_idle_limit, max_idle_ticks);
         first->is_forced = true;
