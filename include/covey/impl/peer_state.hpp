@@ -4,6 +4,7 @@
 #include <covey/call/build.hpp>
 #include <covey/call/chrome_trace.hpp>
 #include <covey/call/companion.hpp>
+#include <covey/call/detail/background_count.hpp>
 #include <covey/call/detail/certificate_rules.hpp>
 #include <covey/call/detail/job_membership.hpp>
 #include <covey/call/detail/pending_join.hpp>
@@ -181,6 +182,7 @@ struct peer::state final : net::link_events {
         if (config.spans_max == 0 && !config.trace_file.empty()) config.spans_max = peer_config::spans_ordinary;
         if (config.spans_max != 0) calls->keep_spans(config.name, config.spans_max);
         job = calls->services().get<detail::job_membership>();
+        background = calls->services().get<detail::background_count>();
         job->note(id, member_state::alive, config.role == member_role::main);
         calls->records().crashes.is_isolated = is_isolated;
         calls->records().crashes.on_crash = [this](peer_id crashed) {
@@ -429,7 +431,7 @@ struct peer::state final : net::link_events {
     /// have taken.
     mesh::load current_load() noexcept {
         if (!ready.load(std::memory_order_acquire)) return {};
-        const auto serving = static_cast<double>(calls->serving());
+        const auto serving = static_cast<double>(calls->serving()) - static_cast<double>(background->now());
         const double threads = std::max(env.concurrency(), 1u);
         mesh::load now;
         now.cores = mesh::load::level(serving / threads);
@@ -586,6 +588,7 @@ struct peer::state final : net::link_events {
     bool is_main_of_this_build = false;
     std::optional<call_service> calls;
     std::shared_ptr<detail::job_membership> job;
+    std::shared_ptr<detail::background_count> background;
     place::placement* work = nullptr;                     // a part of them
     std::shared_ptr<detail::certificate_rules> admitted;  // null without a certificate
     std::optional<detail::key_service> keys;

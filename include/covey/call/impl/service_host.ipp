@@ -1,5 +1,6 @@
 #pragma once
 
+#include <covey/call/detail/background_count.hpp>
 #include <covey/call/detail/records.hpp>
 #include <covey/call/service.hpp>
 #include <covey/call/service_host.hpp>
@@ -102,11 +103,13 @@ struct service_host::state {
     std::list<timer_entry> timers;
     std::vector<std::pair<const char*, std::unique_ptr<entry>>> services;
     std::size_t drained = 0;  // services whose drain hook was started
+    std::shared_ptr<detail::background_count> background;
 };
 
 COVEY_INLINE service_host::service_host(call_service& calls)
     : m_calls(&calls), m_control_context(calls.root_context()), m_state(std::make_unique<state>()) {
     m_control_context.scheduler = &calls.env().workers().control();
+    m_state->background = get<detail::background_count>();
 }
 
 COVEY_INLINE service_host::~service_host() { close(); }
@@ -135,7 +138,8 @@ COVEY_INLINE service_host::entry& service_host::find_or_add(std::size_t index, c
 
 namespace detail {
 
-inline task<void> log_failure(environment* env, task<void> work) {
+inline task<void> log_failure(environment* env, std::shared_ptr<background_count> count, task<void> work) {
+    const background_count::entry counted(std::move(count));
     try {
         co_await std::move(work);
     } catch (const stopped&) {
@@ -148,11 +152,11 @@ inline task<void> log_failure(environment* env, task<void> work) {
 }  // namespace detail
 
 COVEY_INLINE void service_host::spawn(task<void> work) {
-    m_calls->run_detached(detail::log_failure(&m_calls->env(), std::move(work)), m_calls->root_context());
+    m_calls->run_detached(detail::log_failure(&m_calls->env(), m_state->background, std::move(work)), m_calls->root_context());
 }
 
 COVEY_INLINE void service_host::spawn_control(task<void> work) {
-    m_calls->run_detached(detail::log_failure(&m_calls->env(), std::move(work)), m_control_context);
+    m_calls->run_detached(detail::log_failure(&m_calls->env(), m_state->background, std::move(work)), m_control_context);
 }
 
 COVEY_INLINE maintenance_timer& service_host::add_maintenance(unique_function<void()> callback, time_span period) {
