@@ -205,7 +205,12 @@ TEST_CASE("an actor that starts again without its state says so", "[sim][actor]"
     world.start(3, sim::comeback::new_id);
     auto& calling = world.mesh.start(world.client, a.call<&account::add>(1));
     CHECK(count_lines(world, 40s, "has lost state") == 1);
-    CHECK(world.mesh.finish(calling) == 1);
+    if (is_virtual) {
+        CHECK_THROWS_WITH(world.mesh.finish(calling), Catch::Contains("has started again without its state"));
+        CHECK(world.run(a.call<&account::add>(1)) == 1);
+    } else {
+        CHECK(world.mesh.finish(calling) == 1);
+    }
     CHECK(series("covey_actor_state_lost_total") == before + 1);
 }
 

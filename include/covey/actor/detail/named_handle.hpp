@@ -3,6 +3,7 @@
 
 #include <covey/actor/detail/delivery.hpp>
 #include <covey/actor/detail/send_order.hpp>
+#include <covey/core/function.hpp>
 #include <covey/core/id.hpp>
 #include <covey/core/time.hpp>
 #include <covey/task/semaphore.hpp>
@@ -21,6 +22,13 @@ namespace covey::detail {
 class named_handle;
 class names;
 
+/// The instance of a virtual actor that a peer has found last.
+struct found_instance {
+    std::uint64_t id = 0;
+    peer_id holder{};
+    peer_id main{};  ///< the job's only main peer at that time, which keeps a copy; or none
+};
+
 /// What a peer's handles of one name share, also those of successive actors: the holder, and the order of the calls.
 struct name_route {
     static constexpr std::size_t max_tells = 1000;
@@ -36,7 +44,10 @@ struct name_route {
     std::uint64_t next;
     std::set<std::uint64_t> open;
     std::map<std::uint64_t, std::weak_ptr<named_handle>> handles;  // by id
-    std::pair<std::uint64_t, peer_id> last_found;                  // the id and the holder of a virtual actor
+    std::set<std::uint64_t> abandoned;                             // those of `open` whose callers no longer wait
+    found_instance last_found;
+    std::uint64_t lost_below = 0;  // calls with lower numbers were meant for a state that is lost
+    bool has_unreported_loss = false;
 };
 
 /// What all handles of it at a peer share. Thread-safe.
@@ -74,8 +85,14 @@ public:
     void close(std::uint64_t number);
     delivery_number number_of(std::uint64_t number) const;
     send_order& order() noexcept { return m_route->order; }
-    /// Notes which instance of a virtual actor is current, or none after a stop. Returns the previous one.
-    std::pair<std::uint64_t, peer_id> note_instance(std::uint64_t id, peer_id holder);
+    /// Notes which instance of a virtual actor is current. Returns true if `is_lost` says so of the previous one, with the mutex held.
+    bool note_instance(const found_instance& current, function_ref<bool(const found_instance&)> is_lost);
+    /// Notes that the virtual actor was stopped.
+    void forget_instance();
+    /// Notes that this call only keeps its place in the order, so that nobody would see its error.
+    void abandon(std::uint64_t number);
+    /// Throws errc::actor_lost for the calls that were open when a loss was noted, or for the next one if all of those were abandoned.
+    void check_state(std::uint64_t number);
 
 private:
     const std::shared_ptr<name_route> m_route;

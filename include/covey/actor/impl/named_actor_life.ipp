@@ -435,7 +435,17 @@ COVEY_INLINE task<void> named_actor::hand_over() {
         const held_turn turn(*instance);
         co_await instance->wait_for_company();
         if (is_over()) co_return;  // it was stopped or replaced meanwhile
-        if (!instance->has_ended()) saved = co_await stop_and_save();
+        bool is_unsaved = false;
+        try {
+            if (!instance->has_ended()) saved = co_await stop_and_save();
+        } catch (const stopped&) {
+            throw;
+        } catch (...) {
+            note_failed_stop(instance->home().calls(), instance->type());
+            is_unsaved = true;
+        }
+        // The successor starts from the last copy. A replica has all that the hook would flush, and flushes it later.
+        if (is_unsaved && (record()->plan.replicas == 0 || !m_maker.traits.flushes_on_stop)) co_await instance->run_stop_hook();
         co_await instance->retire();
         version = leave();
     }

@@ -4,6 +4,7 @@
 #include <covey/actor/detail/named_call.hpp>
 #include <covey/actor/detail/named_handle.hpp>
 #include <covey/actor/detail/names.hpp>
+#include <covey/call/detail/job_membership.hpp>
 #include <covey/call/detail/records.hpp>
 #include <covey/call/remote.hpp>
 #include <covey/core/detail/concat.hpp>
@@ -32,9 +33,31 @@ COVEY_INLINE std::shared_ptr<named_handle> named_handle::share(const std::shared
     return made;
 }
 
-COVEY_INLINE std::pair<std::uint64_t, peer_id> named_handle::note_instance(std::uint64_t id, peer_id holder) {
+COVEY_INLINE bool named_handle::note_instance(const found_instance& current, function_ref<bool(const found_instance&)> is_lost) {
     const std::lock_guard lock(m_route->mutex);
-    return std::exchange(m_route->last_found, {id, holder});
+    if (!is_lost(std::exchange(m_route->last_found, current))) return false;
+    m_route->lost_below = m_route->next;
+    m_route->has_unreported_loss = true;
+    return true;
+}
+
+COVEY_INLINE void named_handle::forget_instance() {
+    const std::lock_guard lock(m_route->mutex);
+    m_route->last_found = {};
+}
+
+COVEY_INLINE void named_handle::abandon(std::uint64_t number) {
+    const std::lock_guard lock(m_route->mutex);
+    m_route->abandoned.insert(number);
+}
+
+COVEY_INLINE void named_handle::check_state(std::uint64_t number) {
+    const std::lock_guard lock(m_route->mutex);
+    if ((number >= m_route->lost_below && !m_route->has_unreported_loss) || m_route->abandoned.contains(number)) return;
+    m_route->has_unreported_loss = false;
+    throw error(errc::actor_lost, concat({"the virtual actor \"", name(), "\" has started again without its state: no copy outlived its ",
+                                          "peer, or another peer had stopped it. Later calls reach the new instance. To survive more ",
+                                          "losses, use get_or_spawn with `replicas = 2`, or a job with one main peer"}));
 }
 
 COVEY_INLINE peer_id named_handle::holder() const {
@@ -69,11 +92,27 @@ COVEY_INLINE void named_handle::close(std::uint64_t number) {
     m_route->order.remove(number);
     const std::lock_guard lock(m_route->mutex);
     m_route->open.erase(number);
+    m_route->abandoned.erase(number);
 }
 
 COVEY_INLINE delivery_number named_handle::number_of(std::uint64_t number) const {
     const std::lock_guard lock(m_route->mutex);
     return {m_route->home->sender(), number, m_route->open.empty() ? number : *m_route->open.begin()};
+}
+
+/// Notes the instance of a virtual actor that has been found, and whether it lacks the state of the last one.
+inline void note_virtual_instance(call_service& calls, named_handle& handle, const name_answer& said) {
+    const peer_id main = calls.services().get<job_membership>()->main();
+    const std::shared_ptr<const mesh::view> view = calls.members();
+    const auto is_lost = [&](const found_instance& last) {
+        if (said.identity.answers_to(last.id) || view->find(last.holder) != nullptr) return false;
+        if (main && main == last.main) return false;  // that peer had a copy, so the actor was stopped
+        bool is_saved = true;                         // also if this build lacks the class
+        static_cast<void>(caught([&] { is_saved = actor_maker::find_virtual(handle.name()).replicas != 0; }));
+        return is_saved;
+    };
+    if (handle.note_instance({said.identity.id, said.held.holder, main}, is_lost))
+        handle.home()->report_lost_state(calls, handle.name(), "no copy outlived its peer, unless another peer had stopped it");
 }
 
 COVEY_INLINE task<peer_id> named_handle::find_holder(std::shared_ptr<named_handle> self, time_point deadline) {
@@ -84,16 +123,11 @@ COVEY_INLINE task<peer_id> named_handle::find_holder(std::shared_ptr<named_handl
     for (int attempt = 1;; ++attempt) {
         const name_answer said = co_await names::locate(self->m_route->home, self->m_route->name);
         if (said.is == name_answer::state::held) {
+            if (actor_maker::is_virtual(self->name())) note_virtual_instance(calls, *self, said);
             self->set_holder(said.held.holder);
-            if (!actor_maker::is_virtual(self->name())) co_return said.held.holder;
-            const auto [last_id, last_holder] = self->note_instance(said.identity.id, said.held.holder);
-            if (!said.identity.answers_to(last_id) && calls.members()->find(last_holder) == nullptr) {
-                self->home()->report_lost_state(
-                    calls, self->name(),
-                    concat({"no copy outlived peer ", to_string(last_holder), ", unless another peer had stopped it"}));
-            }
             co_return said.held.holder;
         }
+        if (said.is == name_answer::state::over) self->forget_instance();
         const time_point now = calls.env().now();
         const bool is_nowhere = said.is == name_answer::state::unknown || said.has_ended();
         if (is_nowhere && actor_maker::is_virtual(self->m_route->name) && after(begin, patience) > now) {
@@ -132,6 +166,7 @@ COVEY_INLINE named_call::~named_call() {
     const std::uint64_t number = m_number;
     const std::shared_ptr<named_handle> to = m_to;
     try {
+        to->abandon(number);
         to->order().add(number);
         if (to->home()->run(fill_gap(std::move(*this)))) return;
     } catch (const std::bad_alloc&) {
@@ -210,6 +245,7 @@ COVEY_INLINE task<call_options> named_call::next() {
             if (!is_in_backlog || e.code() != errc::timed_out) throw;
         }
     }
+    m_to->check_state(m_number);
     call_options each = m_options;
     each.target = m_asked;
     each.retries = 0;
@@ -359,7 +395,7 @@ COVEY_INLINE task<void> end_named(std::shared_ptr<named_handle> to) {
         while (has_earlier_tells() && caller.scheduler->now() < limit) co_await schedule_after(std::chrono::milliseconds(1));
     }
     co_await names::end(to->home(), to->name(), to->id());
-    to->note_instance(0, {});
+    to->forget_instance();
 }
 COVEY_INLINE bool named_call::is_asked_here() const noexcept { return m_asked == m_to->home()->self(); }
 

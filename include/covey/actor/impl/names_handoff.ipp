@@ -129,8 +129,9 @@ inline task<void> adopt_actor_handles(std::string name, actor_identity of) {
 
 COVEY_INLINE task<void> names::redirect_handles(std::shared_ptr<named_actor> lost) {
     const peer_id winner = lost->rival();
-    if (!winner) co_return;
     const std::shared_ptr<const name_record> last = lost->record();
+    // With one main peer no call is undone, so the handles must report the end instead of leading to an actor without their calls.
+    if (!winner || last->main) co_return;
     const call_options soon = on(winner, {.deadline = std::chrono::seconds(2), .retries = 3});
     try {
         co_await remote(soon, control_fn<adopt_actor_handles>(), last->name, last->identity);

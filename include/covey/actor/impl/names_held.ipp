@@ -441,7 +441,7 @@ inline task<void> hand_over_next(std::shared_ptr<names> self, const std::vector<
             self->update_keepers(calls, actor);  // the members may have changed since the last maintenance
             co_await actor.hand_over();
         } catch (const std::exception& e) {
-            calls.env().log(log_level::warning, concat({"the actor \"", actor.record()->name, "\" ends with this peer: ", e.what()}));
+            calls.env().log(log_level::warning, concat({"the actor \"", actor.record()->name, "\" was not handed off: ", e.what()}));
         }
     }
 }
