@@ -11,6 +11,7 @@
 #include <cstddef>
 #include <cstdint>
 #include <stdexcept>
+#include <string>
 #include <system_error>
 #include <utility>
 #include <vector>
@@ -71,10 +72,11 @@ TEST_CASE("with one main peer, the handles of a cut-off actor never lead to anot
     for (const auto& each : mesh.peers) each->services().get<detail::job_membership>()->follows_main = true;
     const actor<account> cut_off = mesh.run(3, spawn_actor<account>({.target = mesh.id(3), .name = "account"}));
     CHECK(mesh.run(3, cut_off.call<&account::add>(5)) == 5);
-    const std::vector<sim::host_index> with_main{0, 1, 2}, alone{3};
-    mesh.sim.net().partition(with_main, alone);
-    mesh.sim.run_for(GENERATE(10s, 20s, 40s));
-    const actor<account> second = mesh.run(0, get_or_spawn<account>({.target = mesh.id(1), .name = "account"}));
+    using hosts = std::vector<sim::host_index>;
+    const bool has_majority = GENERATE(true, false);
+    mesh.sim.net().partition(has_majority ? hosts{0, 1, 2} : hosts{0}, has_majority ? hosts{3} : hosts{1, 2, 3});
+    mesh.sim.run_for(40s);  // until the name is free
+    const actor<account> second = mesh.run(0, get_or_spawn<account>({.target = mesh.id(0), .name = "account"}));
     CHECK(mesh.run(0, second.call<&account::add>(1)) == 1);
     mesh.sim.net().heal();
     mesh.sim.run_for(60s);
