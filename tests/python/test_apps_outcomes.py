@@ -61,7 +61,30 @@ with mock.patch.object(Cluster, "remove_apps", side_effect=covey.Error("it is go
     with pytest.raises(covey.CommitError, match="no daemon has confirmed"), app.run():
         store.call("a")
 """
-    assert script(APP + text).stderr.count("may remain; use `peerd app remove") == 1
+    assert script(APP + text).stderr.count("cannot end the run of files: it is gone; use `peerd app remove files-") == 1
+
+
+@pytest.mark.parametrize("step", ["app.remove", "notes", "end_run"])
+def test_a_run_that_may_leave_something_behind_raises(step):
+    text = f"""
+        from unittest import mock
+        import covey
+        from covey._apps.cluster import Cluster
+        app = covey.App("plain")
+
+        @app.function()
+        def work(): pass
+
+        def ask(self, op, *more, real=Cluster._ask, **fields):
+            if "{step}" in op + fields.get("request", ""):
+                raise covey.Error("it is gone", "unreachable")
+            return real(self, op, *more, **fields)
+
+        with mock.patch.object(Cluster, "_ask", ask), app.run():
+            work.call()
+    """
+    errors = script(text, code=1).stderr
+    assert "covey.Error: cannot end the run of plain: it is gone; use `peerd app remove plain-" in errors and "covey: warning" not in errors
 
 
 def test_a_run_that_cannot_delete_its_state_still_reports_its_losses():
@@ -83,7 +106,7 @@ with pytest.raises(covey.CommitError, match="the files of vol are kept"), mock.p
         chunks.touch()
         store.call("lost")
 """
-    assert "the durable state of this run may remain" in script(APP + text).stderr
+    assert "cannot end the run of files: it is gone" in script(APP + text).stderr
 
 
 def test_a_deployment_names_the_schedules_that_it_cannot_add():

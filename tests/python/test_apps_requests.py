@@ -31,7 +31,7 @@ def test_pydantic_converts_the_json_of_a_call_and_its_result():
         return []
 
     own = Types(report, False)
-    assert own.bind_json(["2024-02-29"]) == ((datetime.date(2024, 2, 29), 10, 5), {})
+    assert own.bind_json(["2024-02-29"]) == ((datetime.date(2024, 2, 29),), {"count": 10, "size": 5})
     assert repr(own.bind_json(["2024-02-29", 1, 2, 3])[0][1:]) == "(1, 2, 3.0)"
     for wrong, cause in (([], "day"), (["2023-02-29"], "day"), (["2024-02-29", 5000], "count: .* 100"), (["2024-02-29", 1, 0], "size")):
         pytest.raises(Unfit, own.bind_json, wrong).match(cause)
@@ -44,7 +44,7 @@ def test_without_pydantic_only_the_types_of_json_are_taken(monkeypatch):
     def work(words: dict[str, list[int] | None], other, day: datetime.date | None = None): ...
 
     monkeypatch.setitem(sys.modules, "pydantic", None)
-    assert Types(work, False).bind_json([{"a": [1]}, 2]) == (({"a": [1]}, 2, None), {})
+    assert Types(work, False).bind_json([{"a": [1]}, 2]) == (({"a": [1]}, 2), {})
     pytest.raises(Unfit, Types(work, False).bind_json, [{}, 2, "2024-02-29"]).match("needs pydantic")
 
 

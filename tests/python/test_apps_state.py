@@ -1,7 +1,6 @@
 """What replicas share with their script and with each other: values, imports and durable state."""
 
 import json
-import re
 import sys
 
 import covey
@@ -207,25 +206,6 @@ def test_a_step_refuses_variables_that_its_record_would_not_compare():
             assert workflow.step("work", work.options(cpus=1)) == 1
     """
     script(text)
-
-
-def test_a_deployment_names_the_modules_that_it_does_not_send():
-    write("elsewhere/editable.py", "")
-    write("beside.py", "")
-    text = """
-        import json, sys
-        import beside, covey, numpy
-        app = covey.App("live")
-
-        @app.function()
-        def use():
-            import editable
-
-        if __name__ == "__main__":
-            sys.path.append("elsewhere")
-            app.deploy()
-    """
-    assert re.findall(r"imports (\w+) from", script(text).stderr) == ["editable"]
 
 
 def test_a_file_in_a_package_imports_its_neighbours_and_runs_at_a_period():

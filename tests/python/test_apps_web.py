@@ -44,6 +44,10 @@ def test_an_endpoint_takes_arguments_by_name_streams_and_hides_the_text_of_libra
                 return Secret(message=message.message, password_hash="hidden")
 
             @covey.method
+            def fresh(self, id: uuid.UUID = pydantic.Field(default_factory=uuid.uuid4)):
+                return id
+
+            @covey.method
             def whole(self, data: dict):
                 return data
 
@@ -87,6 +91,8 @@ def test_an_endpoint_takes_arguments_by_name_streams_and_hides_the_text_of_libra
             name = next(each for each in apps() if each.endswith("Site"))
             call = query.replace("/query", f"/covey/{name}/call")
             assert request(call, {"function": "message", "arguments": [{}]})[1]["value"] == {"message": "none"}
+            assert len({request(Site.fresh.url)[1] for _ in "12"}) == 2
+            assert len({request(call, {"function": "fresh", "arguments": []})[1]["value"] for _ in "12"}) == 2
             assert request(Site.whole.url, {"data": 1}) == (200, {"data": 1}) and request(Site.raw.url, b"12") == (200, [2, 2])
             assert request(Site.arrays.url) == (200, {"rows": [[1, 0], [0, 1]], "mean": 0.5, "none": None})
             assert request(Site.fail.url + "?how=own") == (400, {"detail": "for the caller", "error": "for the caller"})

@@ -14,11 +14,11 @@ from typing import Any, Generic, ParamSpec, TypeVar
 from ._apps import app_state
 from ._apps.app_state import replica_prefixes, running_apps
 from ._apps.captures import Captures, as_names
+from ._apps.commits import commit_before_record
 from ._apps.digest import digest_of, name_of
 from ._apps.directories import give_identity, identity_of
 from ._apps.options import check_count, check_name
 from ._apps.sidecar import Field, Operation, sidecar, values_of
-from ._apps.uncommitted import commit_before_record
 from ._apps.values import dump_exception, dump_stored, load_pickle, load_stored
 from ._exceptions import Error, FencedError, ResourceError, SuspendedError
 

@@ -318,7 +318,8 @@ class App:
         Raises:
             covey.DeploymentError: A secret is missing, an image cannot be built, or a function does not start.
             covey.CommitError: At the end of the block, a volume lacks files that a function has written.
-            covey.Error: At the end of the block, an exit hook has failed, or a spawned call whose result nobody has read.
+            covey.Error: At the end of the block, the functions cannot be removed, an exit hook has failed, or a spawned call has whose
+                result nobody has read.
         """
         end_if_loading()
         from .deployment import running

@@ -1,11 +1,12 @@
 """The cluster of the current login, or this machine's own daemon."""
 
+import functools
 import os
 import sys
 from collections.abc import Mapping
 from pathlib import Path
 
-from .._control import Client
+from .._control import Client, warn
 from .._control_errors import error_for
 
 PACKAGE = Path(os.path.abspath(__file__)).parents[1]
@@ -17,6 +18,7 @@ MESH_VARIABLES = {
     "--authority": "COVEY_AUTHORITY_FILE",
     "--cluster": "COVEY_CLUSTER",
 }
+warn_once = functools.lru_cache(1000)(warn)
 
 
 def user_folder(variable: str, usual: str) -> Path:

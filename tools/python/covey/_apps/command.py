@@ -7,13 +7,11 @@ import os
 import sys
 from pathlib import Path
 
-from .._control import warn
 from .._exceptions import Error
 from .app import App
 from .cluster import MESH_VARIABLES, shared_cluster
 from .deployment import deploy
 from .loading import describe, load_module
-from .sources import hidden_neighbours
 
 
 def _load_app(file: str) -> App:
@@ -27,8 +25,6 @@ def _load_app(file: str) -> App:
     sys.argv = [file]
     if root != path.parent:
         sys.path.append(str(path.parent))  # as a script, it can import its neighbours
-        for name in hidden_neighbours(path):
-            warn(f"{file} is deployed as part of a package, so `import {name}` does not find the {name}.py beside it; rename that")
     try:
         with contextlib.redirect_stdout(sys.stderr):
             module = load_module(".".join(names), path)

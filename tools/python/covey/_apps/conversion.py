@@ -6,10 +6,9 @@ import dataclasses
 import functools
 import inspect
 import json
-import sys
 import types
 import typing
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 _STREAMS = [getattr(collections.abc, prefix + each) for prefix in ("", "Async") for each in ("Iterator", "Iterable", "Generator")]
@@ -67,74 +66,61 @@ class Types:
     def __init__(self, function: Callable[..., Any], is_batched: bool) -> None:
         signature, hints = inspect.signature(function), typing.get_type_hints(function, include_extras=True)
         hints = {name: _item_of(each) for name, each in hints.items()} if is_batched else hints
-        self.parameters = [_with_hint(each, hints.get(each.name, each.empty)) for each in signature.parameters.values()]
+        self.parameters = [each.replace(annotation=hints.get(each.name, each.empty)) for each in signature.parameters.values()]
         result = hints.get("return", signature.empty)
         self.yields = (typing.get_origin(result) or result) in _STREAMS
         self.result = _without_arrays(_item_of(result) if self.yields else result)
-        self._adapter_of = functools.cache(self._make_adapter)
+        self._signature = signature.replace(parameters=self.parameters, return_annotation=signature.empty)
 
-    def _make_adapter(self, index: int | None) -> Any:
-        """Returns None for a type that is JSON's own, if there is no pydantic."""
-        hint = self.result if index is None else self.parameters[index].annotation
-        hint = Any if hint is inspect.Parameter.empty else hint
-        if index is not None and _is_field(default := self.parameters[index].default):
-            hint = typing.Annotated[(hint, *default.metadata)] if default.metadata else hint
-        try:
-            from pydantic import TypeAdapter
-        except ImportError:
-            if index is None or _is_json(hint):
-                return None
-            raise Unfit(f"converting JSON to {hint} needs pydantic 2; add it to the image, or install covey[web]") from None
-        return TypeAdapter(hint)
+    @functools.cached_property
+    def _of_arguments(self) -> Any:
+        def bound(*args: Any, **kwargs: Any) -> Any:
+            return args, kwargs
+
+        bound.__signature__ = self._signature  # type: ignore[attr-defined]
+        bound.__annotations__ = {each.name: each.annotation for each in self.parameters if each.annotation is not each.empty}
+        return pydantic.TypeAdapter(bound, config={"arbitrary_types_allowed": True}) if (pydantic := _pydantic()) else None
+
+    @functools.cached_property
+    def _of_result(self) -> Any:
+        return pydantic.TypeAdapter(self.result) if not _is_json(self.result) and (pydantic := _pydantic()) else None
 
     def bind_json(self, given: Sequence[Any]) -> tuple[tuple[Any, ...], dict[str, Any]]:
         """Returns the arguments of a call by name. Raises Unfit."""
-        try:
-            bound = inspect.Signature(self.parameters, __validate_parameters__=False).bind(*given)
-        except TypeError as error:
-            raise Unfit(str(error)) from None
-        for index, each in enumerate(self.parameters):
+        for each in self.parameters:
             if any(type(mark).__name__ in _OF_REQUESTS for mark in (each.default, *getattr(each.annotation, "__metadata__", ()))):
                 raise Unfit(f"{each.name} comes from a web request, so call the function at its URL")
-            if each.kind is each.VAR_POSITIONAL:
-                bound.arguments[each.name] = [self._convert(index, value) for value in bound.arguments.get(each.name, ())]
-            elif each.name in bound.arguments:
-                bound.arguments[each.name] = self._convert(index, bound.arguments[each.name])
-            elif _is_field(each.default):
-                if each.default.is_required():
-                    raise Unfit(f"missing a required argument: {each.name!r}")
-                bound.arguments[each.name] = each.default.get_default(call_default_factory=True)
-        bound.apply_defaults()
-        return bound.args, bound.kwargs
-
-    def _convert(self, index: int, value: Any) -> Any:
-        if (adapter := self._adapter_of(index)) is None:
-            return value
         try:
-            return adapter.validate_json(json.dumps(value))
-        except sys.modules["pydantic"].ValidationError as error:
-            raise Unfit(describe_errors(error.errors(), self.parameters[index].name)) from None
+            names = list(self._signature.bind(*given).arguments)
+        except TypeError as error:
+            raise Unfit(str(error)) from None
+        if self._of_arguments is None:
+            if unknown := [each.annotation for each in self.parameters if each.name in names and not _is_json(each.annotation)]:
+                raise Unfit(f"converting JSON to {unknown[0]} needs pydantic 2; add it to the image, or install covey[web]")
+            return tuple(given), {}
+        try:
+            args, kwargs = self._of_arguments.validate_json(json.dumps(given))
+        except _pydantic().ValidationError as error:
+            raise Unfit(describe_errors(error.errors(), dict(enumerate(names)))) from None
+        return args, kwargs
 
     def shape(self, value: Any) -> Any:
         """Returns only what the annotation declares of a result, or of one item of a generator."""
-        if _is_json(self.result) or (adapter := self._adapter_of(None)) is None:
+        if (adapter := self._of_result) is None:
             return plain(value)
         return adapter.dump_python(adapter.validate_python(plain(value), from_attributes=True), mode="json", by_alias=True)
 
 
-def describe_errors(errors: Sequence[Any], *prefix: str) -> str:
-    return "; ".join(f"{'.'.join(map(str, (*prefix, *each['loc'])))}: {each['msg']}" for each in errors[:10])
+def _pydantic() -> Any:
+    """Returns None unless version 2 or a later one is installed."""
+    try:
+        import pydantic
+    except ImportError:
+        return None
+    return pydantic if hasattr(pydantic, "TypeAdapter") else None
 
 
-def _is_field(value: object) -> bool:
-    """FastAPI's Query and Body are fields of pydantic."""
-    return isinstance(value, getattr(sys.modules.get("pydantic.fields"), "FieldInfo", ()))
-
-
-def _with_hint(parameter: inspect.Parameter, hint: Any) -> inspect.Parameter:
-    """FastAPI takes pydantic's own Field only in an annotation."""
-    if not _is_field(field := parameter.default) or type(field).__module__ != "pydantic.fields":
-        return parameter.replace(annotation=hint)
-    hint = typing.Annotated[(Any if hint is parameter.empty else hint, *field.metadata)] if field.metadata else hint
-    default = parameter.empty if field.is_required() else field.get_default(call_default_factory=True)
-    return parameter.replace(annotation=hint, default=default)
+def describe_errors(errors: Sequence[Any], names: Mapping[Any, str]) -> str:
+    """`names` has those of the arguments that pydantic knows by their position."""
+    places = [[names.get(first, first) for first in each["loc"][:1]] + list(each["loc"][1:]) for each in errors[:10]]
+    return "; ".join(f"{'.'.join(map(str, place))}: {each['msg']}" for place, each in zip(places, errors, strict=False))

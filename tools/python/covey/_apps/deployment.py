@@ -17,19 +17,17 @@ from .._control import Client, Loss, NotDeployed, Options, Program, warn
 from .._control_errors import Failure, error_for
 from .._exceptions import DeploymentError, Error
 from .app_state import running_apps
-from .cluster import Cluster
-from .commits import expire, losses_with_hosts, report_losses
+from .cluster import Cluster, warn_once
+from .commits import losses_with_hosts, report_losses
 from .image import Image
-from .notices import show_notes, warn_once
-from .options import STOP_GRACE_S, TOKEN_SECRET, WEB_PACKAGES
+from .options import STOP_GRACE_S, WEB_PACKAGES
 from .outcomes import await_unfetched
 from .own_daemon import count_gpus
-from .routes import Route, routes
+from .routes import KEY_SECRET, TOKEN_SECRET, Route, routes
 from .script_values import Store, Values, compare
 from .sidecar import find_sidecar
-from .sources import RUNTIME, CodeCopies, live_imports
-from .storage import KEY_SECRET
-from .uncommitted import forget_calls
+from .sources import RUNTIME, CodeCopies
+from .values import dump_json, sign
 
 if TYPE_CHECKING:
     from .app import Definition
@@ -164,7 +162,7 @@ class _Plan:
         if not self.definition.needs.latest_volumes() or serving.asgi or (serving.min_replicas and not self._is_run):
             return
         try:
-            expire(route, token)
+            route.request("PUT", "/expire", token, dump_json({"signature": sign(route.key() or "", "expire", route.name)}))
         except Error as error:
             cause = f"its token is not in {TOKEN_SECRET}" if error.code == "auth_failed" else error
             warn(f"{self.definition.place}: the first call of {self.definition.name} may get its volumes as they are now: {cause}")
@@ -227,12 +225,6 @@ def _prepared(
             own = {name: os.environ[name] for name in names if name in os.environ}
             plans.append(_Plan(each, prefix, folder, own, cluster.is_own))
             plans[-1].check(cluster, stored)
-            if not is_run and not each.needs.image._options():
-                advice = "move it beside the file, or install it in an image"
-                warn_once(
-                    f"{each.path.name} imports {name} from {place}, which is not sent, so an edit there changes the deployed app; {advice}"
-                    for name, place in live_imports(folder, each.module, each.path)
-                )
     _compare_values(plans, is_run)
     written = {name for each in definitions for name in each.needs.written_volumes()}
     readers = {name: each for each in definitions for name in each.needs.followed_volumes() & written}
@@ -296,7 +288,6 @@ class Run:
             route.unfetched = set()
             plan.expire_trial(route)
             self._started[plan.definition.deployed_name] = plan, route
-        self._failures += show_notes(client, self._prefix)
 
     def route_of(self, definition: Definition) -> Route:
         if definition.deployed_name not in self._started:
@@ -334,17 +325,20 @@ class Run:
                     quiet_rounds = 0
                     time.sleep(0.05)
 
-    def _remove(self, own: Sequence[Route]) -> list[tuple[Route, Loss]]:
-        """Raises an Error only if the apps may remain."""
-        with self._mutex:
-            losses = self._client.remove_apps([each.name for each in own], time.monotonic() - self._began)
-            self._failures += show_notes(self._client, self._prefix)
-            try:
-                if self._is_isolated:
-                    self._client.ask_about_function(self._prefix, {"verb": "end_run"}, asks_all=True)
-            except Error as obstacle:
-                warn(f"the durable state of this run may remain below apps/{self._prefix}/run in the cluster's storage: {obstacle}")
-        return [(route, each) for route, some in zip(own, losses, strict=True) for each in some]
+    def _remove(self, own: Sequence[Route], losses: list[tuple[Route, Loss]]) -> None:
+        """Adds to `losses` and to the failures, and prints the warnings that replicas have left at their end."""
+        try:
+            losses += [each for route in own for each in losses_with_hosts(route)]
+            removed = self._client.remove_apps([each.name for each in own], time.monotonic() - self._began)
+        except Error:
+            writers = [route for plan, route in self._started.values() if plan.definition.needs.written_volumes()]
+            losses += [(each, Loss("unconfirmed", "no daemon has confirmed the last commit of its volumes")) for each in writers]
+            raise
+        losses += [(route, each) for route, some in zip(own, removed, strict=True) for each in some]
+        for note in (each for some in self._client.ask_about_function(self._prefix, {"verb": "notes"}, asks_all=True) for each in some):
+            self._failures.append(note["text"]) if note["is_failure"] else warn_once(note["text"])
+        if self._is_isolated:
+            self._client.ask_about_function(self._prefix, {"verb": "end_run"}, asks_all=True)
 
     def end(self, failure: type[BaseException] | None, error: BaseException | None, _: object) -> None:
         if os.getpid() != self._pid:
@@ -352,20 +346,18 @@ class Run:
         if not self._started:
             return self._values.close()
         has_succeeded = failure is None or (isinstance(error, SystemExit) and not error.code)
-        own = [route for _, route in self._started.values()]
-        lost = [each for route in own for each in losses_with_hosts(self._cluster, route)]
+        own, losses = [route for _, route in self._started.values()], list[tuple[Route, Loss]]()
         for route in own:
             routes.pop(route.name, route).close()
-            forget_calls(route.name)  # its removal commits
         try:
-            losses = lost + self._remove(own)
+            with self._mutex:
+                self._remove(own, losses)
         except Error as obstacle:
-            warn(f"the apps {self._prefix}.* may remain; use `peerd app remove {self._prefix}`. {obstacle}")
-            writers = [route for plan, route in self._started.values() if plan.definition.needs.written_volumes()]
-            losses = [(each, Loss("unconfirmed", "no daemon has confirmed the last commit of its volumes")) for each in writers]
+            advice = f"use `peerd app remove {self._prefix}` if its apps are still listed, and delete apps/{self._prefix} in the storage"
+            self._failures.append(f"cannot end the run of {self._app}: {obstacle}; {advice}")
         self._values.close()
-        if not has_succeeded or losses:
-            warn_once(self._failures)
+        for each in self._failures if not has_succeeded or losses else ():  # another exception outranks them
+            warn_once(each)
         report_losses(losses, has_succeeded)
         if has_succeeded and self._failures:
             raise Error("\n".join(self._failures))
@@ -432,9 +424,7 @@ def deploy(cluster: Cluster, app: str, definitions: Sequence[Definition], dry_ru
             return [item | {"app": plan.name} for plan, each in checked for item in each["sent"]]
         gone = sorted(each for each in cluster.functions().keys() - {plan.name for plan in plans} if each.rpartition(".")[0] == app)
         old_schedules, key = cluster.schedules(), cluster.functions_key()
-        failures = show_notes(cluster, app, shows_warnings=False)  # those are about the old builds
         started = _start(cluster, plans)
-        warn_once(failures + show_notes(cluster, app))
         for plan in plans:
             with contextlib.closing(Route(plan.name, cluster, key=key)) as route:
                 plan.expire_trial(route)

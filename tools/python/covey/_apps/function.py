@@ -5,23 +5,20 @@ import copy
 import functools
 import os
 import re
-import threading
 from collections.abc import AsyncGenerator, AsyncIterable, Callable, Coroutine, Generator, Iterable, Mapping
-from concurrent.futures import Future
 from typing import TYPE_CHECKING, Any, Generic, Literal, ParamSpec, TypeVar, overload
 
 from .._control_errors import error_for
-from .._exceptions import CodeMismatchError, Error, WorkerLostError
+from .._exceptions import CodeMismatchError, Error
 from . import context, host, mapping, stored_calls
 from .channel import Channel
 from .cluster import is_replica, shared_cluster
-from .commits import commit, commit_after_map
+from .commits import commit, commit_calls
 from .loading import main_name
 from .options import POLICY_OPTIONS, REPLICA_OPTIONS, Policy, check_count
 from .outcomes import NAME, SpawnedCall, token_of, value_of
 from .routes import Route, Stopper, can_ask_daemons, listed_apps
 from .targets import Target, _Deployed
-from .uncommitted import commit_calls, forget_calls
 from .values import dump_json, dump_pickle, sign
 from .work import Overrides
 
@@ -100,17 +97,8 @@ class Function(Generic[P, R]):
             raise TypeError(f"{self._name} is called with JSON, so it takes no parameters, and no option but retries")
         return {"function": self._name, "arguments": args}
 
-    def _send(self, route: Route, token: str, body: bytes, stopper: Stopper | None, items: Channel | None = None) -> Any:
-        retries = self._overrides.get("retries", self._target.retries)
-        while True:
-            try:
-                return route.request("POST", "/call" if items is None else "/stream", token, body, stopper)
-            except WorkerLostError:
-                route.has_lost_replica = True
-                if retries == 0 or (items is not None and items.has_had_items):
-                    raise
-                retries -= 1
-                route.request("GET", "/hold?load=false", token, None, stopper)  # waits for a gateway and a replica
+    def _send(self, route: Route, token: str, body: bytes, stopper: Stopper | None, path: str = "/call") -> Any:
+        return route.call(path, token, body, self._overrides.get("retries", self._target.retries), stopper)
 
     def _call(self, args: tuple[Any, ...], kwargs: dict[str, Any], overrides: Overrides, stopper: Stopper | None) -> R:
         route, token = self._target.route(), self._target.token()
@@ -123,25 +111,11 @@ class Function(Generic[P, R]):
 
     async def call_async(self, /, *args: P.args, **kwargs: P.kwargs) -> R:
         """The same for asyncio. Cancelling the task cancels the call."""
-        import asyncio
-
-        stopper, overrides = Stopper(), self._context()
-        future: Future[R] = Future()
-        future.set_running_or_notify_cancel()
-
-        def run() -> None:
-            try:
-                future.set_result(self._call(args, kwargs, overrides, stopper))
-            except StopIteration as error:  # asyncio refuses it
-                future.set_exception(RuntimeError(f"{self._name} has raised {error!r}"))
-            except BaseException as error:  # noqa: BLE001
-                future.set_exception(error)
-
-        threading.Thread(target=run, daemon=True).start()
-        try:
-            return await asyncio.wrap_future(future)
-        finally:
-            stopper.stop()
+        overrides = self._context()
+        results = mapping.stream_async(lambda items, stopper: items.put(self._call(args, kwargs, overrides, stopper), 0))
+        async with contextlib.aclosing(results):
+            value: R = await anext(results)
+        return value
 
     def _source(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> mapping.Source:
         route, token = self._target.route(), self._target.token()
@@ -149,7 +123,7 @@ class Function(Generic[P, R]):
 
         def fill(items: Channel, stopper: Stopper) -> None:
             stopper.on_item = lambda item: items.put(value_of(route, item, token), len(item["pickle"]))
-            rest = value_of(route, self._send(route, token, body, stopper, items), token)
+            rest = value_of(route, self._send(route, token, body, stopper, "/stream"), token)
             if type(rest) is not list or rest:
                 raise TypeError(f"{self._name} is no generator; use its method call")
 
@@ -187,12 +161,6 @@ class Function(Generic[P, R]):
                 return mapping.Ended(None, error.with_traceback(None), size or 0, is_fatal)  # its frames have the arguments
 
         return mapping.Mapper(self._name, prepare, min(2 * self._target.capacity(), _MAX_IN_FLIGHT), ordered, returns_exceptions, progress)
-
-    def _finish_map(self) -> None:
-        if (route := self._target.route()).writes_volumes:
-            forget_calls(route.name)
-            commit_after_map(route)
-        commit_calls()  # those that its calls have made
 
     @overload
     def map(  # type: ignore[misc]
@@ -240,8 +208,7 @@ class Function(Generic[P, R]):
             for index, ended in calls:
                 results += [None] * (index + 1 - len(results))
                 results[index] = mapper.value_of(ended)
-        if results:
-            self._finish_map()
+        commit_calls()
         return results
 
     def imap(
@@ -263,11 +230,9 @@ class Function(Generic[P, R]):
             for _, ended in calls:
                 value = mapper.value_of(ended)
                 if mapper.is_exhausted:  # `zip` would not ask for more
-                    self._finish_map()
-                    yield value
-                    return
+                    commit_calls()
                 yield value
-        self._finish_map()
+        commit_calls()
 
     async def imap_async(
         self,
@@ -286,7 +251,7 @@ class Function(Generic[P, R]):
         async with contextlib.aclosing(mapper.run_async((iterable, *iterables))) as calls:
             async for ended in calls:
                 yield mapper.value_of(ended)
-        await asyncio.to_thread(self._finish_map)
+        await asyncio.to_thread(commit_calls)
 
     def spawn(self, /, *args: P.args, **kwargs: P.kwargs) -> SpawnedCall[R]:
         """Stores a call and returns. It outlives this process, and runs again if its replica is lost, up to four times in all."""
@@ -320,11 +285,9 @@ class Function(Generic[P, R]):
             raise TypeError(f"{verb} is for Python's functions, and {self._name} is not one")
         if not is_replica():
             own = self._target.all_routes()
+            commit_calls(besides=own)  # such as those that its calls have made
             for route in own:
-                forget_calls(route.name)
-            commit_calls()  # such as those that its calls have made
-            for route in own:
-                commit(route.cluster(f"{verb} the volumes of {self._name}"), route, op)
+                commit(route, op)
         elif self._target.route().name in (os.environ["COVEY_APP"], host.this.function):
             host.order_volumes(verb)
         else:

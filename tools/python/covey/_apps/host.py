@@ -1,6 +1,5 @@
 """What a replica knows of itself, and its requests to the daemon of its host."""
 
-import collections
 import contextlib
 import dataclasses
 import json
@@ -40,8 +39,6 @@ class Replica:
 
 
 this = Replica()
-_warnings: collections.deque[tuple[float, str]] = collections.deque(maxlen=20)
-_seen_losses: collections.deque[int] = collections.deque(maxlen=1000)
 _committing = threading.Lock()
 
 
@@ -87,16 +84,10 @@ def log(text: str) -> None:
 
 
 def tell_script(text: str, is_failure: bool = False) -> None:
-    """Logs it, and leaves it with the daemon for the script that runs or deploys the app."""
+    """Logs it, and leaves it with the daemon for the end of `app.run()`."""
     log(f"covey: {text}" if is_failure else f"covey: warning: {text}")
-    try:
+    with contextlib.suppress(Error):
         ask({"verb": "note", "kind": "failure" if is_failure else "warning", "text": text})
-    except Error:
-        _warnings.append((float("inf"), text))
-
-
-def warnings_since(began: float) -> list[str]:
-    return [text for at, text in list(_warnings) if at >= began]
 
 
 def find_unshared_storage() -> str:
@@ -118,16 +109,12 @@ def flush_for_outcome() -> None:
 
 
 def order_volumes(verb: str) -> None:
-    """The verb is "commit" or "reload". Raises CommitError or ConflictError, and reports replaced files to the calls in progress."""
+    """The verb is "commit" or "reload". Raises CommitError or ConflictError."""
     if verb == "reload":
         order_volumes("commit")
     _flush(is_frequent=False)
     began = time.time()
     done = ask({"verb": verb}, "commit_failed", _VOLUMES_S)
-    for loss in done["losses"]:
-        if loss["id"] not in _seen_losses:
-            _seen_losses.append(loss["id"])
-            _warnings.append((time.monotonic(), f"app {os.environ['COVEY_APP']}: {loss['cause']}"))
     if done["failure"]:
         raise error_for("commit_failed" if verb == "commit" else "conflict", done["failure"], f"{verb} again once that is resolved")
     if verb == "reload":

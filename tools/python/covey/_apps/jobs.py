@@ -7,10 +7,10 @@ from collections.abc import Mapping, Sequence
 from .._control import Options, Program, warn
 from .._exceptions import TimedOutError
 from .cluster import Cluster, shared_cluster
+from .commits import commit_calls
 from .image import Image
 from .options import Needs, check_count, check_seconds
 from .storage import Secret, Volume
-from .uncommitted import commit_calls
 
 
 class Job:

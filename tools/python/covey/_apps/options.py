@@ -13,7 +13,6 @@ from .image import Image
 from .periods import cron_for
 from .storage import Secret, Volume
 
-TOKEN_SECRET = "COVEY_HTTP_TOKEN"
 WEB_PACKAGES = ("fastapi>=0.115", "pydantic>=2", "uvicorn>=0.30", "httptools")  # the wheel's extra `web`
 STOP_GRACE_S = 30
 _MAX_RETRY_DELAY_S = 60

@@ -9,11 +9,10 @@ from typing import Any, Generic, TypeVar
 from .._exceptions import CppError, Error, TimedOutError, WorkerLostError
 from .._running import unpickle_exception
 from . import stored_calls
-from .commits import commit_called
+from .cluster import warn_once
+from .commits import note_call
 from .context import check_wait
-from .notices import warn_once
 from .routes import Route, print_output, route_to, token_in
-from .uncommitted import note_call
 from .values import is_same_secret, load_pickle, sign
 
 R = TypeVar("R")
@@ -36,13 +35,10 @@ def value_of(route: Route, outcome: Any, token: str) -> Any:
         key = route.key()
         if not (is_same_secret(outcome.get("signature"), sign(key, "outcome", outcome["pickle"])) if key else token):
             raise Error(f"app {route.name}: the result is a pickle, which needs the owner's login or the app's token", "auth_failed")
-        if "warnings" in outcome:
-            warn_once(outcome["warnings"])
-        if "writes" in outcome:
-            route.writes_volumes = True
-            route.writers.update(filter(lambda each: isinstance(each, str), [outcome["writes"]]))
+        for each in outcome.get("warnings", ()):
+            warn_once(each)
         stored_calls.take_over(outcome)
-        note_call(outcome, commit_called)
+        note_call(route, outcome)
         if status == 200:
             try:
                 return load_pickle(outcome["pickle"])

@@ -17,9 +17,9 @@ from typing import Any
 from .._exceptions import CodeMismatchError, Error, ObjectLostError, ResourceError, TimedOutError, WorkerLostError
 from .._peerd import find_peerd
 from .cluster import Cluster, has_login, shared_cluster
-from .options import TOKEN_SECRET
-from .storage import KEY_SECRET
 
+TOKEN_SECRET = "COVEY_HTTP_TOKEN"
+KEY_SECRET = "COVEY_FUNCTIONS_KEY"  # with which the owner's programs sign pickles
 _RETRY_S = 60
 _LISTING_S = 5  # a daemon may not have heard of a new app yet
 _REUSE_S = 20  # a gateway closes a connection that is idle for 60 s
@@ -70,6 +70,7 @@ class Stopper:
         self.stopped = threading.Event()
         self.obstacle = ""  # the latest reason why no replica could start
         self.on_item: Callable[[Any], None] | None = None  # gets the items of a generator
+        self.has_had_items = False
         self._sockets: set[socket.socket] = set()
 
     def stop(self) -> None:
@@ -107,7 +108,8 @@ class Route:
         self.reported_losses: set[str] = set()
         self.is_waking = False  # a daemon has stored its latest spawned call
         self.unfetched: set[str] | None = None  # in a run, the handles of spawned calls whose end nobody has seen
-        self.has_lost_replica = self.writes_volumes = False
+        self.has_lost_replica, self.committed_at = False, 0.0
+        self.written: dict[str, float] = {}  # by volume, when a call that may have written it has last answered
         self.writers: set[str] = set()  # the daemons on which its calls have written since the last commit
         self._cluster, self._address = cluster, address
         self._key, self._has_key = key, key is not None
@@ -242,6 +244,18 @@ class Route:
             stopper.stopped.wait(pause)
             pause = min(2 * pause, 1)
 
+    def call(self, path: str, token: str, body: bytes, retries: int, stopper: Stopper | None = None) -> Any:
+        """Returns the outcome of a call, which it repeats if the replica is lost before the first item."""
+        while True:
+            try:
+                return self.request("POST", path, token, body, stopper)
+            except WorkerLostError:
+                self.has_lost_replica = True
+                if retries == 0 or (stopper is not None and stopper.has_had_items):
+                    raise
+                retries -= 1
+                self.request("GET", "/hold?load=false", token, None, stopper)  # waits for a gateway and a replica
+
     def _parse(self, data: bytes) -> Any:
         try:
             return json.loads(data or b"null")
@@ -285,6 +299,7 @@ def _read_lines(response: http.client.HTTPResponse, stopper: Stopper) -> bytes:
         if number != 0:
             print_output(number, content)
         elif stopper.on_item is not None:
+            stopper.has_had_items = True
             stopper.on_item(content)
     raise http.client.IncompleteRead(b"")
 

@@ -3,8 +3,7 @@
 import sys
 import time
 
-from .._exceptions import Error, WorkerLostError
-from .notices import warn_once
+from .._exceptions import Error
 from .periods import MINUTE_S
 from .routes import route_to, token_in
 from .values import dump_json, dump_pickle, sign
@@ -13,22 +12,10 @@ from .values import dump_json, dump_pickle, sign
 def _call(app: str, name: str, retries: int, token: str) -> int:
     route, text = route_to(app), dump_pickle(((), {}), "no arguments")
     body = dump_json({"function": name, "main": "", "pickle": text, "signature": sign(route.key() or "", "call", app, name, "", text)})
-    path = f"/call?fired={time.time_ns() // 1_000_000}"
-    while True:
-        try:
-            outcome = route.request("POST", path, token, body)
-        except WorkerLostError:
-            if retries == 0:
-                raise
-            retries -= 1
-            route.request("GET", "/hold?load=false", token)
-            continue
-        warn_once(outcome.get("warnings", ()))
-        if "exit_code" in outcome:
-            return int(outcome["exit_code"])
-        if outcome["status"] != 200:
-            print(outcome.get("traceback", outcome["value"]), file=sys.stderr)
-        return int(outcome["status"] != 200)
+    outcome = route.call(f"/call?fired={time.time_ns() // 1_000_000}", token, body, retries)
+    if outcome["status"] != 200:
+        print(outcome.get("traceback", outcome["value"]), file=sys.stderr)
+    return int(outcome.get("exit_code", outcome["status"] != 200))
 
 
 def run(app: str, name: str, retries: int, token_secret: str, period: int) -> int:

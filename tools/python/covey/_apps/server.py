@@ -19,11 +19,10 @@ from typing import Any
 from . import app_state, host, stored_calls
 from .calls import Calls, Refusal, check_ended
 from .channel import Channel
+from .commits import describe_writes
 from .output import Output
-from .routes import is_readable, token_in
+from .routes import KEY_SECRET, is_readable, token_in
 from .spawned import SpawnedCalls
-from .storage import KEY_SECRET
-from .uncommitted import describe_writes
 from .values import MAX_BODY_BYTES, dump_pickle, is_same_secret, sign
 from .work import Work
 from .workers import Workers
@@ -170,6 +169,11 @@ class Request:
     def _signed(self, outcome: dict[str, Any]) -> dict[str, Any]:
         return outcome | {"signature": sign(self.server.service.key, "outcome", outcome["pickle"])} if "pickle" in outcome else outcome
 
+    @staticmethod
+    def _writes_since(began: float) -> dict[str, Any]:
+        """Unlike a spawned call's, these files are only with this daemon so far."""
+        return describe_writes(began) | ({"writes": host.daemon_identity()} if host.this.written_volumes else {})
+
     def _run_firing(self, body: Any, fired_ms: int) -> None:
         """Runs the call of a schedule's job, which takes the output and an exit code, but no result."""
         service = self.server.service
@@ -201,7 +205,7 @@ class Request:
             raise Refusal(403, "a stream has pickles, which need the owner's login or the app's token")
 
         def encode_item(item: Any) -> bytes:
-            outcome = {"status": 200, "pickle": dump_pickle(item, "an item")} | describe_writes(began)
+            outcome = {"status": 200, "pickle": dump_pickle(item, "an item")} | self._writes_since(began)
             return json.dumps([0, self._signed(outcome)]).encode() + b"\n"
 
         self._run_call(lambda: dataclasses.replace(service.calls.prepare(call), items=Channel(), encode_item=encode_item), service.is_run)
@@ -233,10 +237,8 @@ class Request:
         if then in ("commit", "flush") and work.outcome is not None:
             service.calls.commit(work, only_flushes=then == "flush")
         outcome = self._signed(check_ended(work))
-        if "pickle" in outcome and (warnings := host.warnings_since(began)):
-            outcome["warnings"] = warnings
         if "pickle" in outcome:
-            outcome |= stored_calls.hand_over() | describe_writes(began)
+            outcome |= stored_calls.hand_over() | self._writes_since(began)
         text = output.take() if output is not None and not self.has_left() else b""
         if is_streaming or text:
             self.send_lines(text + json.dumps(outcome).encode() + b"\n", True)

@@ -1,12 +1,10 @@
 """Collects the code that a replica needs: the user's modules, and the part of covey that serves them."""
 
 import ast
-import contextlib
 import importlib.machinery
 import importlib.util
 import marshal
 import os
-import re
 import shutil
 import sys
 import tempfile
@@ -14,8 +12,7 @@ import zipfile
 from collections.abc import Iterator
 from pathlib import Path
 
-from .cluster import PACKAGE
-from .notices import warn_once
+from .cluster import PACKAGE, warn_once
 
 RUNTIME = "covey-replica.zip"
 # A replica's image need not have covey, so `_apps` may import only these from the rest of the package.
@@ -71,26 +68,9 @@ def _files_of(root: Path, name: str) -> Iterator[Path]:
     yield from (each for suffix in importlib.machinery.all_suffixes() if (each := root / (name + suffix)).is_file())
     for folder, folders, names in os.walk(root / name) if is_package or name not in sys.stdlib_module_names else ():
         folders[:] = [each for each in folders if not each.startswith(("__pycache__", ".")) and not _is_environment(Path(folder, each))]
-        links = [Path(folder, each) for each in folders if is_package and Path(folder, each).is_symlink()]
-        warn_once(f"{each} is a link to a folder, which is not sent; name its target in the option files" for each in links)
+        for link in filter(Path.is_symlink, [Path(folder, each) for each in folders if is_package]):
+            warn_once(f"{link} is a link to a folder, which is not sent; name its target in the option files")
         yield from (Path(folder, each) for each in names if each[0] != "." and (is_package or each.endswith(".py")))
-
-
-def hidden_neighbours(path: Path) -> list[str]:
-    """Returns the modules beside a file that it imports as a script, but for which `import` finds others now."""
-    near = [name for name in sorted(set(_imports_of(path))) if name != path.stem and (path.parent / f"{name}.py").is_file()]
-    return [name for name in near if getattr(importlib.util.find_spec(name), "origin", None) != str(path.parent / f"{name}.py")]
-
-
-def live_imports(folder: Path, module: str, path: Path) -> Iterator[tuple[str, str]]:
-    """Yields the name and place of each module that the copy of a module imports from outside its folder and the installed packages."""
-    searched = (folder, folder / path.parent.relative_to(root_of(module, path)))  # as in a replica
-    names = {name for each in folder.rglob("*.py") if each.is_file() for name in _imports_of(each)}
-    for name in sorted(names - sys.stdlib_module_names - {"covey"}):
-        with contextlib.suppress(ImportError, ValueError):
-            spec = None if any(any(_files_of(each, name)) for each in searched) else importlib.util.find_spec(name)
-            if spec and spec.has_location and spec.origin and not re.search("/(site|dist)-packages/", spec.origin):
-                yield name, spec.origin
 
 
 def copy_modules(module: str, path: Path, target: Path) -> None:

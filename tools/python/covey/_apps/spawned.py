@@ -13,11 +13,11 @@ from typing import Any
 
 from .._exceptions import Error
 from .._running import Interrupted
-from . import host, stored_calls
+from . import stored_calls
 from .calls import Calls, Refusal, outcome_of
+from .commits import describe_writes
 from .output import Output
 from .sidecar import sidecar, values_of
-from .uncommitted import describe_writes
 from .workers import Workers
 
 _PICKLE = "pickle"
@@ -115,14 +115,10 @@ class SpawnedCalls:
         if work.outcome is None:
             return None
         self._calls.commit(work)
-        outcome = work.outcome | {"warnings": host.warnings_since(began)}
-        if "pickle" in call:
-            outcome |= stored_calls.hand_over() | describe_writes(began)
-            outcome.pop("writes", None)  # they are committed
-        if self._output is not None and "pickle" in call:
-            printed = self._output.take()
-            if len(printed) > _MAX_OUTPUT_BYTES:
-                outcome["warnings"].append("the output of a spawned call is left out, because there is too much; see `peerd app logs`")
-            else:
-                outcome["output"] = printed.decode()
-        return outcome
+        if "pickle" not in call:
+            return work.outcome
+        outcome = work.outcome | stored_calls.hand_over() | describe_writes(began)
+        printed = self._output.take() if self._output is not None else b""
+        if len(printed) > _MAX_OUTPUT_BYTES:
+            return outcome | {"warnings": ["the output of a spawned call is left out, because there is too much; see `peerd app logs`"]}
+        return outcome | {"output": printed.decode()}

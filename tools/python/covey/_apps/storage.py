@@ -1,18 +1,17 @@
-"""Volumes and secrets, and the key with which callers sign pickles."""
+"""Volumes and secrets."""
 
 import builtins
 import os
 import tempfile
 from pathlib import Path
 
-from .._control_errors import error_for
+from .._control import warn
+from .._control_errors import CommitError, error_for
 from . import host
 from .cluster import Cluster, is_replica
+from .commits import commit_calls
 from .context import note_write
 from .own_daemon import any_cluster
-from .uncommitted import commit_calls
-
-KEY_SECRET = "COVEY_FUNCTIONS_KEY"
 
 
 def _check_name(name: str, kind: str) -> str:
@@ -37,7 +36,12 @@ class Volume:
         return f"covey.Volume({self.name!r})"
 
     def _cluster(self, frees_space: bool = False) -> Cluster:
-        commit_calls(self.name.removesuffix("@latest"), only_warns=frees_space)
+        try:
+            commit_calls(self.name.removesuffix("@latest"))
+        except CommitError as error:
+            if not frees_space:
+                raise
+            warn(f"the volume {self.name} lacks what calls have written: {error}")
         return any_cluster(f"use the volume {self.name}")
 
     def commit(self) -> None:

@@ -8,7 +8,7 @@ from typing import Any
 
 from .._exceptions import Error
 from . import host
-from .notices import warn_once
+from .cluster import warn_once
 from .routes import Route, Stopper, route_to, routes
 from .values import sign
 
@@ -42,7 +42,8 @@ def ask_replica(route: Route, limit: float | None, verb: str, path: str, token: 
     except Error:
         if not stopper.stopped.is_set():
             raise
-        warn_once([f"app {route.name}: its spawned calls wait: {stopper.obstacle}"] if stopper.obstacle else [])
+        if stopper.obstacle:
+            warn_once(f"app {route.name}: its spawned calls wait: {stopper.obstacle}")
         return None
     finally:
         timer.cancel()

@@ -1,32 +1,28 @@
 """Starts a replica's threads with the settings that the user's file has made, of which libraries keep some for each thread."""
 
+import contextlib
 import contextvars
-import functools
+import decimal
 import sys
 import threading
 from collections.abc import Callable
 
+from .._library_settings import LIBRARIES, Library
 
-def _settings() -> list[Callable[[], object]]:
-    """Returns functions that give another thread those of this one."""
-    found: list[Callable[[], object]] = []
-    if (decimal := sys.modules.get("decimal")) and hasattr(decimal, "setcontext"):
-        found.append(functools.partial(decimal.setcontext, decimal.getcontext().copy()))
-    if (numpy := sys.modules.get("numpy")) and hasattr(numpy, "geterr"):
-        found.append(functools.partial(numpy.seterr, **numpy.geterr()))
-    if (sklearn := sys.modules.get("sklearn")) and hasattr(sklearn, "get_config"):
-        found.append(functools.partial(sklearn.set_config, **sklearn.get_config()))
-    if (torch := sys.modules.get("torch")) and hasattr(torch, "is_grad_enabled"):
-        found.append(functools.partial(torch.set_grad_enabled, torch.is_grad_enabled()))
-    return found
+_GRADIENTS = Library(lambda torch: {"enabled": torch.is_grad_enabled()}, lambda torch, _, value: torch.set_grad_enabled(value))
+_PER_THREAD = {name: each for name, each in LIBRARIES.items() if each.is_per_thread} | {"torch": _GRADIENTS}
 
 
 def start_thread(function: Callable[[], object]) -> None:
-    settings = _settings()
+    settings = []
+    for name, library in _PER_THREAD.items():
+        with contextlib.suppress(KeyError, AttributeError):  # it is not imported, or is another module of that name
+            settings += [(library, sys.modules[name], key, value) for key, value in library.read(sys.modules[name]).items()]
 
     def run() -> None:
-        for apply in settings:
-            apply()
+        decimal.setcontext(decimal.getcontext().copy())  # or all threads would share the file's
+        for library, module, key, value in settings:
+            library.write(module, key, value)
         function()
 
     threading.Thread(target=contextvars.copy_context().run, args=(run,), daemon=True).start()

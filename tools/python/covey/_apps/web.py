@@ -14,6 +14,7 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 import fastapi
+import pydantic
 import pydantic_core
 import uvicorn
 from fastapi.encoders import jsonable_encoder
@@ -48,6 +49,14 @@ def _marked(hint: Any, *marks: Any) -> Any:
     return annotated[(Any if hint is inspect.Parameter.empty else hint, *marks)]
 
 
+def _by_name(parameter: inspect.Parameter) -> inspect.Parameter:
+    """FastAPI takes pydantic's own Field only in an annotation."""
+    if type(field := parameter.default) is pydantic.fields.FieldInfo:
+        default = parameter.empty if field.default is pydantic_core.PydanticUndefined else field.default
+        parameter = parameter.replace(annotation=_marked(parameter.annotation, field), default=default)
+    return parameter.replace(kind=parameter.KEYWORD_ONLY)
+
+
 class _Json(JSONResponse):  # type: ignore[misc]
     render = staticmethod(_dump)
 
@@ -56,7 +65,7 @@ async def _refuse(request: Any, error: Any) -> Response:
     """Adds the text `error` to FastAPI's `detail`."""
     if isinstance(error, RequestValidationError):
         detail = jsonable_encoder(error.errors(), custom_encoder={bytes: lambda data: data.decode(errors="replace")})
-        return _Json({"detail": detail, "error": describe_errors(error.errors())}, 400)
+        return _Json({"detail": detail, "error": describe_errors(error.errors(), {})}, 400)
     if error.status_code < 400:
         return await http_exception_handler(request, error)
     return _Json({"detail": error.detail, "error": str(error.detail)}, error.status_code, error.headers)
@@ -82,7 +91,7 @@ class _Endpoint:
         self._is_form = any(isinstance(each.field_info, fastapi.params.Form) for each in self._body.values())
 
     def _make_app(self, in_query: tuple[str, ...], in_body: tuple[str, ...]) -> Any:
-        parameters = {each.name: each.replace(kind=each.KEYWORD_ONLY) for each in self._types.parameters}
+        parameters = {each.name: _by_name(each) for each in self._types.parameters}
         for alias in (*in_query, *in_body):
             field = self._query.get(alias) or self._body[alias]
             place = fastapi.Query(alias=alias) if alias in in_query else fastapi.Body(alias=alias, embed=True)
