@@ -82,6 +82,52 @@ def test_a_call_computes_what_the_function_computes_in_the_script(tmp_path):
     assert not [each for each in tmp_path.glob("state/**/*") if b"__main__" not in (data := bytes_in(each)) and b"a private note" in data]
 
 
+def test_a_call_gets_the_values_of_its_arguments_code_of_passed_modules_and_of_cleared_caches():
+    write("config.py", "PASSED = NAMED = 1")
+    text = """
+        import functools, pathlib, threading
+        import config, covey
+        app, LOCK, HERE = covey.App("indirect"), threading.Lock(), pathlib.Path(__file__).parent
+        LIMIT = OFFSET = SCALE = 1
+
+        class Rule:
+            def __call__(self):
+                with LOCK:
+                    return LIMIT, (HERE / "covey-replica.zip").exists()
+
+        def offset(): return OFFSET
+        def passed(module): return module.PASSED
+        def named(name): return getattr(config, name)
+        def marked(): return marked.size
+
+        @functools.cache
+        def scale(): return SCALE
+
+        @app.function()
+        def apply(code):
+            return code()
+
+        @app.function()
+        def through():
+            return passed(config), marked(), scale()
+
+        @app.function()
+        def by_name():
+            return named("NAMED")
+
+        if __name__ == "__main__":
+            LIMIT = OFFSET = config.PASSED = config.NAMED = marked.size = 2
+            with app.run():
+                assert apply.call(code=Rule()) == (2, True) and apply.map([int, offset]) == [0, 2] and by_name.call() == 2
+                assert through.call() == through() == (2, 2, 1)
+                SCALE = 3
+                assert through.call() == through() == (2, 2, 1)
+                scale.cache_clear()
+                assert through.call() == through() == (2, 2, 3)
+    """
+    script(text)
+
+
 def test_a_value_that_cannot_be_sent_raises_with_its_name():
     text = """
         import sqlite3

@@ -122,6 +122,9 @@ class Definition:
     def values(self) -> Mapping[str, str] | None:
         return self.app._run.values_for(self) if self.app._run is not None else None
 
+    def follow(self, arguments: Sequence[Any]) -> bool:
+        return self.app._run is not None and self.app._run.follow(self, arguments)
+
     def all_routes(self) -> list[Route]:
         return self.app._run.routes_of(self.name) if self.app._run is not None else [self.route()]
 

@@ -203,7 +203,7 @@ def _compare_values(plans: Sequence[_Plan], is_run: bool) -> None:
         groups.setdefault(repr((plan.folder, needs.files, plan.values.environment(), sorted(needs.volumes))), []).append(plan)
     for group in groups.values():
         with _blaming(group[0].definition):
-            differing = list(compare([each.values for each in group], group[0].folder, list(group[0].files()), is_run))
+            differing = list(compare([each.values for each in group], is_run))
         for values, titles in differing:
             with _blaming(values.definition):
                 cause = f"a deployment stores no values, and importing {values.definition.file} does not give the script's {titles}"
@@ -225,6 +225,7 @@ def _prepared(
             own = {name: os.environ[name] for name in names if name in os.environ}
             plans.append(_Plan(each, prefix, folder, own, cluster.is_own))
             plans[-1].check(cluster, stored)
+            plans[-1].values.sources = folder, list(plans[-1].files())
     _compare_values(plans, is_run)
     written = {name for each in definitions for name in each.needs.written_volumes()}
     readers = {name: each for each in definitions for name in each.needs.followed_volumes() & written}
@@ -298,6 +299,9 @@ class Run:
 
     def values_for(self, definition: Definition) -> Mapping[str, str]:
         return self._values.entries_for_call(self.route_of(definition).name)
+
+    def follow(self, definition: Definition, arguments: Sequence[Any]) -> bool:
+        return self._values.follow(self.route_of(definition).name, arguments)
 
     def routes_of(self, name: str) -> list[Route]:
         """Returns those of a definition and of its variants."""

@@ -77,9 +77,10 @@ class Function(Generic[P, R]):
         result._parameters, result._local = copy.deepcopy((args, kwargs)), None
         return result
 
-    def _context(self, waits: bool = True) -> Overrides:
+    def _context(self, args: tuple[Any, ...], kwargs: Mapping[str, Any], waits: bool = True) -> Overrides:
         """Belongs on the caller's thread. It also starts a variant."""
         overrides = Overrides(self._overrides)
+        self._target.follow((*args, *kwargs.values(), self._parameters))
         if found := context.for_call(self._target.route().name, self._target.values(), waits):
             overrides.context = found
         return overrides
@@ -107,11 +108,11 @@ class Function(Generic[P, R]):
 
     def call(self, /, *args: P.args, **kwargs: P.kwargs) -> R:
         """Runs it in a replica, and returns its result, which for a generator is a list. Ctrl-C cancels the call."""
-        return self._call(args, kwargs, self._context(), None)
+        return self._call(args, kwargs, self._context(args, kwargs), None)
 
     async def call_async(self, /, *args: P.args, **kwargs: P.kwargs) -> R:
         """The same for asyncio. Cancelling the task cancels the call."""
-        overrides = self._context()
+        overrides = self._context(args, kwargs)
         results = mapping.stream_async(lambda items, stopper: items.put(self._call(args, kwargs, overrides, stopper), 0))
         async with contextlib.aclosing(results):
             value: R = await anext(results)
@@ -119,7 +120,7 @@ class Function(Generic[P, R]):
 
     def _source(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> mapping.Source:
         route, token = self._target.route(), self._target.token()
-        body = dump_json(self._encode(route, args, kwargs, self._context()))
+        body = dump_json(self._encode(route, args, kwargs, self._context(args, kwargs)))
 
         def fill(items: Channel, stopper: Stopper) -> None:
             stopper.on_item = lambda item: items.put(value_of(route, item, token), len(item["pickle"]))
@@ -138,12 +139,14 @@ class Function(Generic[P, R]):
         return mapping.stream_async(self._source(args, kwargs))
 
     def _mapper(self, kwargs: Mapping[str, Any] | None, ordered: bool, returns_exceptions: bool, progress: bool) -> mapping.Mapper:
-        token, common, overrides = self._target.token(), dict(kwargs or {}), self._context()
+        token, common, overrides = self._target.token(), dict(kwargs or {}), self._context((), kwargs or {})
         then = {"then": "flush" if self._target.route().has_cluster() else "commit"}  # only a login can commit all replicas at the end
 
         def prepare(args: tuple[Any, ...]) -> Callable[[Stopper], mapping.Ended]:
+            nonlocal overrides
             route = self._target.route()
             try:
+                overrides = self._context((), {}) if self._target.follow(args) else overrides
                 request = self._encode(route, args, common, overrides)
                 return functools.partial(call, route, dump_json(request | then if self._target.is_python else request))
             except Exception as error:  # noqa: BLE001
@@ -256,7 +259,7 @@ class Function(Generic[P, R]):
     def spawn(self, /, *args: P.args, **kwargs: P.kwargs) -> SpawnedCall[R]:
         """Stores a call and returns. It outlives this process, and runs again if its replica is lost, up to four times in all."""
         route, token = self._target.route(), self._target.token()
-        call = self._encode(route, args, kwargs, self._context(waits=False))
+        call = self._encode(route, args, kwargs, self._context(args, kwargs, waits=False))
         handle = stored_calls.spawn(route, token, call, dump_json(call))
         stored_calls.remember(route, handle)
         return SpawnedCall(f"{route.name}/{handle}", token=token)

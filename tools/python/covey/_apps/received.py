@@ -96,5 +96,7 @@ class Received:
             _generators.reseed(value)
         if None in place:
             LIBRARIES[place[0]].write(sys.modules[place[0]], place[2], value)
+        elif place[-1] == "cache_clear":
+            read(place[:-1], self.function).cache_clear() if change is not None else None
         elif (owner := read(place[:-1], self.function)) is not MISSING:
             delattr(owner, place[-1]) if value is MISSING else setattr(owner, place[-1], value)

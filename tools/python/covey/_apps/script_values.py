@@ -28,7 +28,7 @@ from .loading import main_name
 from .received import Entry
 from .sources import RUNTIME, root_of
 from .values import sign
-from .variables import Place, Reach, Variable, dump_change, fingerprint_of
+from .variables import Place, Reach, Variable, code_in, dump_change, fingerprint_of
 
 if TYPE_CHECKING:
     from .app import Definition
@@ -48,6 +48,8 @@ class Values:
         self.imported: dict[Place, list[str] | None] = {}  # None: no import has loaded that library
         self._known: dict[Place, tuple[Variable, tuple[str, ...]]] = {}
         self._process: object = None
+        self._given: list[Any] = []  # the functions and classes in the arguments of its calls
+        self.sources: tuple[Path, Sequence[tuple[Path, str]]] = Path(), ()  # its code and its option `files`
 
     def environment(self) -> _environment.Variables:
         needs, own = self.definition.needs, _environment.describe_own()
@@ -63,8 +65,21 @@ class Values:
     def is_current(self) -> bool:
         return self._process == (os.environ._data, sys.argv) and self.reach.is_current()  # type: ignore[attr-defined]
 
+    def _reach(self) -> Reach:
+        return Reach(self.definition.value, self._given)
+
+    def follow(self, arguments: Sequence[Any]) -> bool:
+        """Makes the variables that the code in these uses count too. Returns whether there are new ones."""
+        if not (new := [each for each in code_in(arguments) if each not in self._given]):
+            return False
+        self._given += new
+        self.reach, self._process = self._reach(), None
+        if not self.reach.variables.keys() <= self.imported.keys():
+            self.imported = self.import_anew([self])[0] | self.imported
+        return True
+
     def entry(self, store: Store) -> Entry:
-        self._process, self.reach = (os.environ._data.copy(), sys.argv[:]), Reach(self.definition.value)  # type: ignore[attr-defined]
+        self._process, self.reach = (os.environ._data.copy(), sys.argv[:]), self._reach()  # type: ignore[attr-defined]
         changes = {}
         for place, now in self.reach.variables.items():
             before, keys = self._known.get(place, (None, ()))
@@ -76,9 +91,9 @@ class Values:
             changes.update({place: (now.title, keys)} if keys else {})
         return Entry(changes, self.environment(), [str(each) for each in sys.argv[1:]], self._secrets)
 
-    def import_anew(self, others: Sequence[Values], code: Path, files: Sequence[tuple[Path, str]]) -> list[dict[Place, Any]]:
+    def import_anew(self, others: Sequence[Values]) -> list[dict[Place, Any]]:
         """Returns the fingerprints for each of `others`, from a process that has only what a replica has of the script."""
-        definition, environment = self.definition, self.environment()
+        definition, environment, (code, files) = self.definition, self.environment(), self.sources
         wanted = [(each.definition.name, list(each.reach.variables), sorted(each.reach.packages)) for each in others]
         variables = {name: each for name, each in os.environ.items() if name not in environment.withheld and not name.startswith("COVEY_")}
         with tempfile.TemporaryDirectory(prefix="covey-", ignore_cleanup_errors=True) as top:
@@ -117,14 +132,14 @@ def _link(source: Path, target: Path, top: Path) -> None:
         _link(each, target / each.name, top)
 
 
-def compare(all_values: Sequence[Values], code: Path, files: Sequence[tuple[Path, str]], is_run: bool) -> Iterator[tuple[Values, str]]:
+def compare(all_values: Sequence[Values], is_run: bool) -> Iterator[tuple[Values, str]]:
     """Takes functions whose replicas import alike. For a deployment, yields the titles of what differs, unless it does at every import."""
-    for each, imported in zip(all_values, all_values[0].import_anew(all_values, code, files), strict=True):
+    for each, imported in zip(all_values, all_values[0].import_anew(all_values), strict=True):
         each.imported = imported
     differing = [] if is_run else [[place for place in each.reach.variables if each.differs(place)] for each in all_values]
     if any(differing):
         time.sleep(1)  # so that a time in whole seconds differs too
-        for each, places, again in zip(all_values, differing, all_values[0].import_anew(all_values, code, files), strict=True):
+        for each, places, again in zip(all_values, differing, all_values[0].import_anew(all_values), strict=True):
             if titles := [each.reach.variables[place].title for place in places if again[place] == each.imported[place]]:
                 yield each, ", ".join(titles)
 
@@ -169,6 +184,10 @@ class Store:
             if self._renewing.ident is None:
                 self._renewing.start()
         return key
+
+    def follow(self, app: str, arguments: Sequence[Any]) -> bool:
+        with self._mutex:
+            return self._values[app].follow(arguments)
 
     def entries_for_call(self, app: str) -> dict[str, str]:
         """Returns those that have changed since the start. The functions that it calls use no value that it does not."""

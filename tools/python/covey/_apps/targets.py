@@ -1,6 +1,6 @@
 """Where the calls of a function go: to its definition in app.py, or to a deployed app."""
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any, Protocol
 
 from .._exceptions import CodeMismatchError, Error
@@ -14,6 +14,7 @@ class Target(Protocol):
     def route(self) -> Route: ...
     def all_routes(self) -> list[Route]: ...  # with those of its variants
     def values(self) -> Mapping[str, str] | None: ...  # in the script of a run, the entries for a call
+    def follow(self, arguments: Sequence[Any]) -> bool: ...  # whether their code adds to those
     def token(self) -> str: ...
     def capacity(self) -> int: ...
     def web_path(self, name: str) -> str: ...
@@ -33,6 +34,9 @@ class _Deployed:
 
     def values(self) -> None:
         return None
+
+    def follow(self, arguments: Sequence[Any]) -> bool:
+        return False
 
     def route(self) -> Route:
         return route_to(self._app)

@@ -10,10 +10,10 @@ import os
 import pickle
 import sys
 import types
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import Any, NamedTuple
 
-from .. import _names
+from .. import _caches, _names
 from .._changes import DATA_MODULES, MISSING, Describer, Entries, Whole
 from .._library_settings import LIBRARIES, copy_sign
 from .._protocol import ATOMS
@@ -30,11 +30,17 @@ def is_users(module: object) -> bool:
     return isinstance(file, str) and "-packages/" not in file and package != "covey" and package not in sys.stdlib_module_names
 
 
+def _is_users_module(value: Any) -> bool:
+    return isinstance(value, types.ModuleType) and is_users(value.__name__)
+
+
 def _imported_name(module: object) -> str:
     return main_name() if module == "__main__" else str(module)
 
 
 def _member(owner: Any, step: str | int) -> Any:
+    if step == "cache_clear" and _caches.is_cache(owner):
+        return _caches.count_clearings(owner)
     try:
         return owner[step] if isinstance(step, int) else vars(owner)[step] if isinstance(owner, type) else getattr(owner, step)
     except (AttributeError, LookupError, TypeError, ValueError):
@@ -85,6 +91,25 @@ class _Sender(pickle.Pickler):
         if functools.reduce(_member, value.__qualname__.split("."), sys.modules[value.__module__]) is not value:
             raise pickle.PicklingError(f"replicas get no code, and importing the file does not define {value.__qualname__}")
         return _definition, _name_of(value)
+
+
+class _Finder(pickle.Pickler):
+    def __init__(self) -> None:
+        super().__init__(types.SimpleNamespace(write=len), 5, buffer_callback=lambda _: False)
+        self.code: list[Any] = []
+
+    def reducer_override(self, value: Any) -> Any:
+        self.code += [value] if _is_code(value) and is_users(getattr(value, "__module__", None)) else []
+        return NotImplemented
+
+
+def code_in(arguments: Sequence[Any]) -> list[Any]:
+    """Returns the user's functions and classes that their pickle names."""
+    if ATOMS.issuperset(map(type, arguments)):
+        return []
+    with contextlib.suppress(Exception):  # the call reports that
+        (finder := _Finder()).dump(arguments)
+    return finder.code
 
 
 class _Digest(pickle.Pickler):
@@ -175,17 +200,23 @@ class Variable(NamedTuple):
 
 
 class Reach:
-    """What a function or class uses, also through the user's other functions, classes and modules, at one moment."""
+    """What a function or class uses, also through the user's other functions, classes and modules, at one moment.
 
-    def __init__(self, function: Any) -> None:
+    `given` has the functions and classes that its arguments have brought.
+    """
+
+    def __init__(self, function: Any, given: Sequence[Any] = ()) -> None:
         self.variables: dict[Place, Variable] = {}
         self.packages = {"decimal"}  # that it uses; it may compute with numbers of which it names no class
         self._home = function.__module__
         self._members: dict[Place, tuple[Any, str | int, Variable]] = {}
         self._seen: dict[int, Any] = {}
-        self._unvisited: list[tuple[Any, Place]] = [(function, ("",))]
+        self._unvisited: list[tuple[Any, Place]] = [*((each, ()) for each in given), (function, ("",))]
+        self._names: set[str] = set()  # of attributes too; one function may pass a module to another
         while self._unvisited:
             self._visit(*self._unvisited.pop())
+            for module in [] if self._unvisited else list(filter(_is_users_module, self._seen.values())):
+                self._add_globals(module, self._names & vars(module).keys())
         self._libraries = [name for name in LIBRARIES if name.partition(".")[0] in self.packages or name not in sys.stdlib_module_names]
         self._signs = copy_sign(self._signs_of_libraries())
         for name in filter(sys.modules.__contains__, self._libraries):
@@ -220,8 +251,8 @@ class Reach:
         if value is not MISSING:
             self.variables[place] = variable
 
-    def _add_global(self, module: Any, name: str) -> None:
-        if not name.startswith("__"):
+    def _add_globals(self, module: Any, names: Iterable[str]) -> None:
+        for name in sorted(each for each in names if not each.startswith("__")):
             title = name if module.__name__ == self._home else f"{module.__name__}.{name}"
             self._add((_imported_name(module.__name__), name), module, title)
 
@@ -237,6 +268,8 @@ class Reach:
                 self._visit_class(code, _own_place(code) or place)
         elif not isinstance(code, types.ModuleType):
             self._unvisited += [(each, place and (*place, name)) for name in _HOLDERS if callable(each := getattr(code, name, None))]
+            if _caches.is_cache(code) and is_users(module) and (own := _own_place(code)):
+                self._add((*own, "cache_clear"), code, f"the cache of {code.__name__}")
             if inspect.isfunction(code) and (is_users(module := code.__globals__.get("__name__")) or module == self._home):
                 self._visit_function(code, sys.modules[module], _own_place(code) or place)
 
@@ -252,20 +285,20 @@ class Reach:
     def _visit_function(self, function: Any, home: Any, place: Place) -> None:
         names, own = _names.all_names(function.__code__), _names.sent_names(function.__code__)
         self.packages.update(each.partition(".")[0] for each in names.difference(own))  # those that it imports are among them
-        for name in own:
-            self._add_global(home, name)
+        self._names |= names
+        self._add_globals(home, own)
         imported = [sys.modules.get(prefix + name) for name in sorted(names) for prefix in ("", f"{home.__package__}.")]
-        modules = [*(vars(home).get(name) for name in own), *imported]
-        for module in modules:
-            if isinstance(module, types.ModuleType) and is_users(module.__name__):
-                for name in sorted(names & vars(module).keys()):
-                    modules += [] if any(each is vars(module)[name] for each in modules) else [vars(module)[name]]
-                    self._add_global(module, name)
+        for module in filter(_is_users_module, [*map(vars(home).get, own), *imported]):
+            self._unvisited.append((module, ()))
+            if not names.isdisjoint(("getattr", "vars")):
+                self._add_globals(module, [name for name, each in list(vars(module).items()) if not _is_code(each)])
         cells = list(zip(function.__code__.co_freevars, function.__closure__ or (), strict=True))
         if not place:
             self._unvisited += [(each, ()) for _, cell in cells for each in _Digest(_member(cell, "cell_contents")).code]
             return
         for name in filter(lambda each: getattr(function, each), ("__defaults__", "__kwdefaults__")):
             self._add((*place, name), function, f"the defaults of {function.__name__}")
+        for name in [each for each in vars(function) if not each.startswith("_")]:
+            self._add((*place, name), function, f"{function.__name__}.{name}")
         for index, (name, cell) in enumerate(cells):
             self._add((*place, "__closure__", index, "cell_contents"), cell, f"{name} of {function.__name__}")
