@@ -83,7 +83,8 @@ def root():
     shutil.copytree(library, f"root{library}", ignore=shutil.ignore_patterns("*-packages", "test", "config-*", "sitecustomize.py"))
     programs = ["/bin/sh", "/bin/cat", python]
     needed = run("ldd", *programs, *Path(library).glob("lib-dynload/*.so")).stdout
-    for path in {*programs, *re.findall(r"(/\S+) \(0x", needed)}:
+    of_c_library = map(str, Path("/lib").glob("*-linux-gnu/libdl.so.2"))  # a C++ runtime may link it
+    for path in {*programs, *of_c_library, *re.findall(r"(/\S+) \(0x", needed)}:
         os.makedirs(os.path.dirname(f"root{path}"), exist_ok=True)
         shutil.copy(path, f"root{path}")
     os.symlink(python, "root/bin/python3")
