@@ -173,6 +173,32 @@ TEST_CASE("when the last keeper comes back it is told again", "[object][referenc
     CHECK(all.lost().empty());
 }
 
+TEST_CASE("an owner that returns keeps its object until a replica counts the borrower", "[object][references]") {
+    borrowings all;
+    borrowings::references released;
+    const object_info copied{.id = thing.id, .bytes = 10, .keepers = {owner, second}};
+    const std::vector<object_id> ids{copied.id};
+    all.came(copied, sender, 1);
+    all.told(owner, *all.next(owner), {}, released);
+    all.lose(owner, {}, released);
+    const reference_news to_replica = *all.next(second);
+    all.found(owner);
+    CHECK_FALSE(all.next(owner));
+    REQUIRE(all.lost() == std::vector{owner});
+    if (GENERATE(false, true)) {
+        all.told(second, to_replica, {}, released);
+        all.found(owner);
+        CHECK(all.next(owner)->left == ids);
+    } else {
+        all.lose(second, {}, released);
+        CHECK(all.take_orphans() == ids);
+        all.end_search(copied.id, released);
+        all.found(owner);
+        const reference_news to_owner = *all.next(owner);
+        CHECK((to_owner.taken == ids && to_owner.left.empty()));
+    }
+}
+
 TEST_CASE("a handle that goes after a letter of unknown fate is reported as gone", "[object][references]") {
     borrowings all;
     borrowings::references released;

@@ -252,10 +252,24 @@ COVEY_INLINE std::vector<peer_id> borrowings::lost() const {
 
 COVEY_INLINE void borrowings::found(peer_id who) {
     for (auto& [id, b] : m_all) {
-        if (b.keeper() == who && !b.is_orphan && std::exchange(b.is_lost, false)) list(id, b);
+        const auto keeper = std::ranges::find(b.keepers, who);
+        if (!b.is_lost || b.is_orphan || keeper == b.keepers.end()) continue;
+        b.at = static_cast<std::size_t>(keeper - b.keepers.begin());  // an earlier keeper may have the last copy
+        b.is_lost = false;
+        list(id, b);
     }
-    if (const letters* const owed = find_owed(who)) m_letters[who].append(*owed);
-    std::erase_if(m_owed, [who](const owed_letters& each) { return each.to == who; });
+    letters* const owed = find_owed(who);
+    if (owed == nullptr) return;
+    // Until another keeper counts this peer, only this one keeps the object for it. So it is not told to release it yet.
+    const auto is_unprotected = [&](const object_id& id) {
+        const auto at = m_all.find(id);
+        return at != m_all.end() && at->second.is_wanted && !at->second.is_counted && (at->second.is_lost || at->second.keeper() != who);
+    };
+    letters deferred;
+    std::ranges::copy_if(owed->doubtful, std::back_inserter(deferred.doubtful), is_unprotected);
+    std::erase_if(owed->doubtful, is_unprotected);
+    m_letters[who].append(std::exchange(*owed, std::move(deferred)));
+    if (owed->size() == 0) std::erase_if(m_owed, [who](const owed_letters& each) { return each.to == who; });
 }
 
 COVEY_INLINE void borrowings::renew(peer_id who) {
