@@ -219,9 +219,13 @@
 #include <covey/place/impl/placement.ipp>
 #include <covey/place/impl/quarantine.ipp>
 #include <covey/place/impl/reservations.ipp>
+#include <covey/place/impl/teams/commit_ledger.ipp>
 #include <covey/place/impl/teams/gang.ipp>
 #include <covey/place/impl/teams/gang_plan.ipp>
+#include <covey/place/impl/teams/shard_assignment.ipp>
 #include <covey/place/impl/teams/team.ipp>
+#include <covey/place/impl/teams/team_commits.ipp>
+#include <covey/place/impl/teams/team_record.ipp>
 #include <covey/place/impl/work_finder.ipp>
 #include <covey/place/impl/work_pusher.ipp>
 #include <covey/place/impl/work_stealer.ipp>

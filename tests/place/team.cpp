@@ -336,7 +336,7 @@ TEST_CASE("a team returns the result of rank 0, from an epoch that all ranks hav
 TEST_CASE("a commit counts once, and only in its epoch", "[place][team]") {
     using detail::team_answer;
     detail::team_record record(7, 1);
-    CHECK(record.begin_epoch(3, {}).number == 1);
+    CHECK(record.begin_epoch(std::vector<peer_id>(3), {}).number == 1);
     const auto commit = [&](std::uint64_t epoch, std::uint64_t number, std::uint64_t schema) {
         return record.commit({7, epoch, number, {schema, {}}});
     };
@@ -349,7 +349,7 @@ TEST_CASE("a commit counts once, and only in its epoch", "[place][team]") {
     record.ask_for_change(true);
     CHECK(commit(1, 4, 30) == team_answer::change);
     CHECK(record.commits() == 4);
-    const detail::team_epoch next = record.begin_epoch(4, "others have come");
+    const detail::team_epoch next = record.begin_epoch(std::vector<peer_id>(4), "others have come");
     CHECK(next.number == 2);
     CHECK(record.last(2).schema == 30);
     CHECK_THROWS_AS(record.last(1), error);

@@ -8,15 +8,21 @@
 #include <covey/core/option_text.hpp>
 #include <covey/group/cpu_group.hpp>
 #include <covey/object/object.hpp>
+#include <covey/place/commit_archive.hpp>
+#include <covey/place/detail/team_commits.hpp>
 #include <covey/place/detail/team_leader.hpp>
 #include <covey/task/moved.hpp>
 #include <covey/wire/schema.hpp>
 
 #include <algorithm>
 #include <chrono>
+#include <concepts>
 #include <cstddef>
 #include <cstdint>
+#include <iterator>
+#include <map>
 #include <memory>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <tuple>
@@ -33,7 +39,8 @@ struct team_options {
     /// The maximum number of ranks, up to gang_size_max. 0: one on each peer that has the resources.
     std::size_t most = 0;
     /// The timeout for obtaining `least` ranks, at the start and whenever the team has fewer. At the start it waits only for busy peers,
-    /// not for peers that might join. The wait for new nodes (see peer::set_node_types) does not count.
+    /// not for peers that might join. The wait for new nodes (see peer::set_node_types) does not count. A restore of shards waits as long for
+    /// peers that are out of reach and have the only copies.
     duration patience = std::chrono::seconds(60);
     /// How long the team waits for a replacement of a lost rank before it continues with fewer. Zero: it continues at once.
     duration refill{};
@@ -50,11 +57,24 @@ struct team_options {
 };
 static_assert(std::is_trivially_destructible_v<team_options>);
 
+/// A range of pairs of a key and a value, such as a std::map. Keys are equal if they are serialized alike.
+template <class Range>
+concept shard_range = requires(const Range& all) {
+    requires wire::serializable<std::remove_cvref_t<decltype((*std::begin(all)).first)>>;
+    requires wire::serializable<std::remove_cvref_t<decltype((*std::begin(all)).second)>>;
+};
+
+/// A std::map, std::unordered_map or similar container that shards are restored into.
+template <class Map>
+concept shard_map = shard_range<Map> && requires(Map& all, typename Map::key_type key, typename Map::mapped_type value) {
+    all.clear();
+    all.emplace(std::move(key), std::move(value));
+};
+
 namespace detail {
 
 template <class T>
-task<void> copy_out(object<T> from, T& to) {
-    const object_view<T> view = co_await from.get();
+void copy_from(const object_view<T>& view, T& to) {
     if constexpr (object_form<T>::is_range) {
         to.assign(view->begin(), view->end());
     } else {
@@ -66,7 +86,7 @@ task<void> copy_out(object<T> from, T& to) {
 template <class T>
 task<bool> copy_if_there(object<T> from, T& to) {
     try {
-        co_await copy_out(std::move(from), to);
+        copy_from(co_await from.get(), to);
         co_return true;
     } catch (const error& e) {
         if (e.code() != errc::object_lost && !ends_epoch(e)) throw;
@@ -88,16 +108,18 @@ inline task<cpu_group> join_team_group(std::string name, std::size_t ranks) {
 class team {
 public:
     /// For the library.
-    team(context& ctx, detail::team_epoch epoch) noexcept : m_call(ctx), m_epoch(std::move(epoch)) {}
+    team(context& ctx, detail::team_epoch epoch) noexcept : m_call(ctx), m_commits(ctx.caller(), std::move(epoch)) {}
     team(const team&) = delete;
     team& operator=(const team&) = delete;
 
     /// How many peers take part now.
-    std::size_t size() const noexcept { return m_epoch.size; }
+    std::size_t size() const noexcept { return m_commits.epoch().size; }
+    /// The number of this peer among them, which is also its rank in the group from `join`.
+    std::size_t rank() const noexcept { return m_commits.epoch().rank; }
     /// 1 for the first; each time the team changes it is one more.
-    std::uint64_t epoch() const noexcept { return m_epoch.number; }
+    std::uint64_t epoch() const noexcept { return m_commits.epoch().number; }
     /// Why the epoch before has ended, for people to read; empty in the first.
-    const std::string& reason() const noexcept { return m_epoch.why; }
+    const std::string& reason() const noexcept { return m_commits.epoch().why; }
     /// The call that this is: who leads the team (`caller`), which GPUs this place has, whether it is asked to stop.
     const context& call() const noexcept { return m_call; }
 
@@ -106,7 +128,7 @@ public:
     /// Throws what `Group::join` throws. It must not outlive the call.
     template <class Group = cpu_group, class... Options>
     task<Group> join(Options... options) const {
-        std::string name = "team " + std::to_string(m_epoch.team) + "." + std::to_string(m_epoch.number);
+        std::string name = "team " + std::to_string(m_commits.epoch().team) + "." + std::to_string(epoch());
         cpu_group all = co_await detail::join_team_group(name, size());
         if constexpr (std::is_same_v<Group, cpu_group>) {
             static_assert(sizeof...(Options) == 0);
@@ -122,11 +144,9 @@ public:
     /// errc::group_broken when this epoch is over.
     template <class T>
     task<bool> restore(T& to) const {
-        const detail::team_state last = co_await detail::last_state(m_call.caller(), m_epoch);
-        if (last.state.state == nullptr) co_return false;
-        if (last.schema != wire::type_schema<T>())
-            throw error(errc::bad_argument, "team::restore: the committed state has a different type; restore the type that was committed");
-        co_await detail::copy_out(object<T>(last.state.state), to);
+        const detail::committed_bytes last = co_await m_commits.read_state(wire::type_schema<T>());
+        if (last.state == nullptr) co_return false;
+        detail::copy_from(object_view<T>(last.state, last.bytes), to);
         co_return true;
     }
 
@@ -143,15 +163,59 @@ public:
         }
     }
 
+    /// `co_await mine.commit_shards(tiles, step)`: commits the pieces of state that this rank holds, and rank 0's `common`, which `restore`
+    /// returns at all ranks. All ranks call it at the same point, with different keys. It copies the values at the call, waits until the
+    /// commit before counts, and has other hosts store this one in the background. Throws errc::group_broken as `commit` does. A key
+    /// that is committed twice makes `run_team` throw errc::bad_argument. @{
+    template <shard_range Shards, wire::serializable Common>
+    task<void> commit_shards(const Shards& shards, const Common& common) {
+        detail::shard_snapshot snapshot = take_snapshot(shards);
+        snapshot.commit.what.schema = wire::type_schema<Common>();
+        if (rank() == 0) snapshot.common = detail::state_of(put(common));
+        return m_commits.start(std::move(snapshot));
+    }
+    template <shard_range Shards>
+    task<void> commit_shards(const Shards& shards) {
+        return m_commits.start(take_snapshot(shards));
+    }
+    /// @}
+
+    /// Waits until the last `commit_shards` counts. Restoring and returning do that too. Throws errc::group_broken if it never will.
+    task<void> flush() { return m_commits.flush(); }
+
+    /// Replaces `mine` with this rank's share of the last commit, and returns the rank of every key. All ranks get the same owners. Their
+    /// numbers of shards differ by at most one, and as few as possible go to a rank that has no copy. Without a commit, it returns no
+    /// owners and leaves `mine`. Throws as `restore`, after waiting `patience` for lost copies; `mine` is then unspecified.
+    template <shard_map Map>
+        requires std::totally_ordered<typename Map::key_type>
+    task<std::map<typename Map::key_type, std::size_t>> restore_shards(Map& mine) const {
+        const detail::shard_plan plan = co_await read_shards(&mine, std::nullopt);
+        std::map<typename Map::key_type, std::size_t> owners;
+        for (const auto& [key, owner] : plan.owners) owners.emplace(wire::decode<typename Map::key_type>(as_bytes_view(key)), owner);
+        co_return owners;
+    }
+    /// Replaces `mine` with the shards of these keys, which other ranks may ask for too. Returns false, and leaves `mine`, without a
+    /// commit. Also throws errc::bad_argument for a key that the commit lacks.
+    template <shard_map Map>
+    task<bool> restore_shards(Map& mine, std::vector<typename Map::key_type> keys) const {
+        std::vector<std::string> encoded;
+        encoded.reserve(keys.size());
+        for (const typename Map::key_type& key : keys) encoded.push_back(detail::encode_key(key));
+        const detail::shard_plan plan = co_await read_shards(&mine, std::move(encoded));
+        co_return plan.is_committed;
+    }
+
 private:
     template <class T>
     task<void> commit_with(const cpu_group& peers, const T& state) {
+        const std::uint64_t number = co_await m_commits.begin_plain();
         std::vector<detail::team_answer> answer(1);
         if (peers.rank() == 0) {
-            const object<T> kept = co_await put_with_copies(state);
+            const object<T> kept = co_await put(covey::borrowed(state));
+            co_await m_commits.make_copies(kept.state());
             co_await peers.barrier();  // nobody still restores what was committed before
-            detail::team_commit what{m_epoch.team, m_epoch.number, ++m_commits, {wire::type_schema<T>(), {kept.state()}}};
-            answer[0] = co_await detail::commit_to(m_call.caller(), std::move(what));
+            detail::team_state what{wire::type_schema<T>(), {kept.state()}};
+            answer[0] = co_await m_commits.commit_plain(number, std::move(what));
         } else {
             co_await peers.barrier();
         }
@@ -159,23 +223,28 @@ private:
         detail::check(answer[0]);
     }
 
-    /// With as many copies as can be had, for the mesh may still count on a peer that has just died; but not with none where one is needed.
-    template <class T>
-    task<object<T>> put_with_copies(const T& state) const {
-        put_options copies = co_await detail::copies_for(m_epoch, m_call.caller());
-        for (; copies.replicas > 1; --copies.replicas) {
-            try {
-                co_return co_await put(covey::borrowed(state), copies);
-            } catch (const error& e) {
-                if (e.code() != errc::unreachable) throw;
-            }
-        }
-        co_return co_await put(covey::borrowed(state), copies);
+    template <class Shards>
+    detail::shard_snapshot take_snapshot(const Shards& shards) {
+        detail::shard_writer writer =
+            m_commits.writer(detail::shard_schema<decltype((*std::begin(shards)).first), decltype((*std::begin(shards)).second)>());
+        for (const auto& each : shards)
+            writer.add(detail::encode_key(each.first), [&each](byte_buffer& out) { wire::encode(out, each.second); });
+        return std::move(writer).finish();
+    }
+
+    template <class Map>
+    task<detail::shard_plan> read_shards(Map* mine, std::optional<std::vector<std::string>> keys) const {
+        using key_type = typename Map::key_type;
+        using value_type = typename Map::mapped_type;
+        detail::shard_reader reader = co_await m_commits.read_shards(detail::shard_schema<key_type, value_type>(), std::move(keys));
+        if (reader.plan.is_committed) mine->clear();
+        reader.for_each(
+            [mine](bytes_view key, bytes_view value) { mine->emplace(wire::decode<key_type>(key), wire::decode<value_type>(value)); });
+        co_return std::move(reader.plan);
     }
 
     context& m_call;
-    const detail::team_epoch m_epoch;
-    std::uint64_t m_commits = 0;
+    mutable detail::team_commits m_commits;  // restoring waits for the commit in flight
 };
 
 namespace detail {
@@ -207,9 +276,11 @@ struct team_function<task<R> (*)(team&, Ps...)> {
         try {
             if constexpr (std::is_void_v<R>) {
                 co_await F(mine, std::move(args)...);
+                co_await mine.flush();
                 how.value = co_await put(true);
             } else {
                 value made = co_await F(mine, std::move(args)...);
+                co_await mine.flush();
                 how.value = co_await put(covey::moved(made));
             }
         } catch (const error& e) {
@@ -222,13 +293,15 @@ struct team_function<task<R> (*)(team&, Ps...)> {
 
     /// Calls it at place i.
     template <auto F>
-    static task<void> call(team_leader& leader, std::size_t i, const team_epoch& epoch, const arguments& args, object<value>& out) {
+    static task<void> call(team_leader& leader, std::size_t i, team_epoch epoch, const arguments& args, object<value>& out) {
+        epoch.rank = static_cast<std::uint32_t>(i);
         const auto start = [&](const auto&... each) { return remote(leader.at(i), fn<&run<F>>, epoch, each...); };
         try {
             task<end> running = std::apply(start, args);
             end how = co_await std::move(running);
             out = std::move(how.value);
             if (how.is_useless) leader.has_become_useless(i);
+            if (out) leader.has_returned(i);
             if (!out) leader.has_ended(how.why);
         } catch (const stopped&) {
             throw;
@@ -239,10 +312,10 @@ struct team_function<task<R> (*)(team&, Ps...)> {
 
     /// At the peer that has called run_team.
     template <auto F>
-    static task<R> lead(team_options options, request_ptr what, arguments args) {
+    static task<R> lead(team_options options, request_ptr what, std::shared_ptr<commit_archive> archive, arguments args) {
         const task_context& caller = co_await get_context();
         const core_loan loan(calls_of(caller), caller.ancestry.holder());
-        team_leader leader(calls_of(co_await get_context()), options, std::move(what));
+        team_leader leader(calls_of(co_await get_context()), options, std::move(what), std::move(archive));
         for (;;) {
             const team_epoch epoch = co_await leader.next_epoch();
             std::vector<object<value>> ended(epoch.size);
@@ -256,7 +329,7 @@ struct team_function<task<R> (*)(team&, Ps...)> {
                     co_return;
                 } else {
                     R got = wire::make_placeholder<R>();
-                    const bool is_there = co_await copy_if_there(ended[leader.first_rank()], got);
+                    const bool is_there = co_await copy_if_there(ended[0], got);
                     if (is_there) co_return got;
                     leader.has_ended("rank 0 was lost with its result");
                 }
@@ -272,24 +345,32 @@ struct team_function<task<R> (*)(team&, Ps...)> {
 /// several peers at the same time, one place on each, and again on all that are left or have come whenever one of them is lost or others have
 /// room; see place/README.md. Gives what it returns at rank 0, once it has returned at all ranks of one epoch. The arguments are copied for each call.
 ///
-/// Where this throws, what the team has committed is lost with it: a state that must outlive the team, or this peer, has to be written to a disk.
+/// Where this throws, what the team has committed is lost with it: a state that must outlive the team, or this peer, needs an `archive`, as
+/// `durable::run_team` has.
 ///
 /// Throws errc::no_such_resources, at once, if the members have not so many places at all, and later when there are none for `patience`; errc::timed_out
 /// if they have them but not at the same time; errc::group_broken if the team has to begin ten times without a commit, or to repeat its end as often; remote_error for what the function
-/// throws at any place, but for errors of groups and lost peers; errc::bad_argument; `stopped`. The calls end before this does, or have been asked to.
+/// throws at any place, but for errors of groups and lost peers; errc::bad_argument; `stopped`. The calls end before this does, or have been asked to. @{
 template <auto F, class... Args>
-auto run_team(team_options options, detail::fn_t<F>, Args&&... args) {
+auto run_team(team_options options, std::shared_ptr<commit_archive> archive, detail::fn_t<F>, Args&&... args) {
     using function = detail::team_function<decltype(F)>;
     static_assert(std::is_constructible_v<typename function::arguments, Args&&...>,
                   "covey: the arguments of run_team() do not convert to the function's parameters after team&");
     wire::detail::refuse_sliced_in(std::type_identity<typename function::arguments>(), args...);
     detail::request_ptr what = detail::request_of_team(options);
-    return function::template lead<F>(options, std::move(what),
+    return function::template lead<F>(options, std::move(what), std::move(archive),
                                       detail::values_at_call<typename function::arguments>(std::forward<Args>(args)...));
 }
+template <auto F, class... Args>
+auto run_team(team_options options, detail::fn_t<F> function, Args&&... args) {
+    return covey::run_team(options, nullptr, function, std::forward<Args>(args)...);
+}
+/// @}
 
 }  // namespace covey
 
 #ifndef COVEY_COMPILED
 #include <covey/place/impl/teams/team.ipp>
+#include <covey/place/impl/teams/team_commits.ipp>
+#include <covey/place/impl/teams/team_record.ipp>
 #endif

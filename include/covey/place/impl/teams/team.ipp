@@ -4,6 +4,7 @@
 #include <covey/core/detail/concat.hpp>
 #include <covey/core/detail/process_limits.hpp>
 #include <covey/place/detail/reservations.hpp>
+#include <covey/place/impl/teams/team_commits.ipp>
 #include <covey/place/team.hpp>
 #include <covey/task/async_mutex.hpp>
 #include <covey/task/schedule.hpp>
@@ -38,60 +39,11 @@ struct team_turn {
     async_mutex::guard mine;
 };
 
-/// Rank 0 calls it at the leader.
-inline task<team_answer> take_commit(team_commit what) {
+COVEY_INLINE task<std::shared_ptr<team_record>> find_team(std::uint64_t team) {
     teams& mine = calls_of(co_await get_context()).part<teams>();
-    const std::shared_ptr<team_record> record = mine.find(mine.led, what.team);
-    if (record == nullptr) co_return team_answer::refused;
-    co_return record->commit(std::move(what));
-}
-
-/// All ranks do.
-inline task<team_state> tell_state(std::uint64_t team, std::uint64_t epoch) {
-    teams& mine = calls_of(co_await get_context()).part<teams>();
-    const std::shared_ptr<team_record> record = mine.find(mine.led, team);
+    std::shared_ptr<team_record> record = mine.find(mine.led, team);
     if (record == nullptr) throw error(errc::group_broken, "the team has ended");
-    co_return record->last(epoch);
-}
-
-// ---- the record
-
-COVEY_INLINE team_epoch team_record::begin_epoch(std::uint32_t size, std::string why) {
-    const std::lock_guard lock(m_mutex);
-    ++m_now.number;
-    m_now.size = size;
-    m_now.why = std::move(why);
-    m_last = 0;
-    m_is_to_change = false;
-    return m_now;
-}
-
-COVEY_INLINE team_answer team_record::commit(team_commit what) {
-    // What was committed before is let go when the lock is.
-    const std::lock_guard lock(m_mutex);
-    if (what.epoch != m_now.number) return team_answer::refused;
-    if (what.number > m_last) {
-        m_last = what.number;
-        ++m_commits;
-        std::swap(m_state, what.what);
-    }
-    return m_is_to_change ? team_answer::change : team_answer::stay;
-}
-
-COVEY_INLINE team_state team_record::last(std::uint64_t epoch) const {
-    const std::lock_guard lock(m_mutex);
-    if (epoch != m_now.number) check(team_answer::refused);
-    return m_state;
-}
-
-COVEY_INLINE void team_record::ask_for_change(bool is_wanted) {
-    const std::lock_guard lock(m_mutex);
-    m_is_to_change = is_wanted;
-}
-
-COVEY_INLINE std::uint64_t team_record::commits() const {
-    const std::lock_guard lock(m_mutex);
-    return m_commits;
+    co_return record;
 }
 
 // ---- at a place
@@ -108,25 +60,6 @@ COVEY_INLINE task<std::shared_ptr<void>> enter_team(std::uint64_t team) {
     }
     taken->mine = co_await taken->all->lock();
     co_return taken;
-}
-
-COVEY_INLINE task<put_options> copies_for(const team_epoch& epoch, peer_id leader) {
-    const call_service& service = calls_of(co_await get_context());
-    put_options copies{.warns_of_few_hosts = false};
-    if (service.self() == leader) co_return copies;
-    // The leader is another one, if this peer is still in the mesh.
-    const auto others = std::max<std::size_t>(2, service.in_reach().size()) - 1;
-    copies.replicas = static_cast<unsigned>(std::min<std::size_t>(epoch.replicas, others));
-    co_return copies;
-}
-
-COVEY_INLINE task<team_state> last_state(peer_id leader, const team_epoch& epoch) {
-    co_return co_await remote(on(leader, {.idempotent = true}), control_fn<tell_state>(), epoch.team, epoch.number);
-}
-
-COVEY_INLINE task<team_answer> commit_to(peer_id leader, team_commit what) {
-    // It is numbered, so it may come twice.
-    co_return co_await remote(on(leader, {.idempotent = true}), control_fn<take_commit>(), covey::moved(what));
 }
 
 COVEY_INLINE void check(team_answer answer) {
@@ -155,14 +88,15 @@ COVEY_INLINE request_ptr request_of_team(const team_options& options) {
     return request_of(each);
 }
 
-COVEY_INLINE team_leader::team_leader(call_service& service, const team_options& options, request_ptr what)
+COVEY_INLINE team_leader::team_leader(call_service& service, const team_options& options, request_ptr what,
+                                      std::shared_ptr<commit_archive> archive)
     : m_service(service),
       m_what(std::move(what)),
       m_least(options.least),
       m_most(options.most != 0 ? options.most : process_limits::gang_size_max.get()),
       m_patience(options.patience),
       m_refill(options.refill),
-      m_record(std::make_shared<team_record>(service.env().random(), options.replicas)) {
+      m_record(std::make_shared<team_record>(service.env().random(), options.replicas, options.patience, std::move(archive))) {
     teams& all = service.part<teams>();
     const std::lock_guard lock(all.mutex);
     std::erase_if(all.led, [](const auto& each) { return each.second.expired(); });
@@ -286,12 +220,14 @@ COVEY_INLINE task<team_epoch> team_leader::next_epoch() {
     const std::size_t wanted = m_refill != duration::zero() ? std::max(before, m_least) : m_least;
     if (m_places.size() < wanted) co_await gather(wanted);
     m_has_begun = true;
-    co_return m_record->begin_epoch(static_cast<std::uint32_t>(m_places.size()), std::exchange(m_why, {}));
+    co_await m_record->load_if_needed();
+    std::ranges::sort(m_places, {}, &held_place::where);  // as a group orders its ranks
+    std::vector<peer_id> ranks;
+    for (const held_place& each : m_places) ranks.push_back(each.where);
+    co_return m_record->begin_epoch(std::move(ranks), std::exchange(m_why, {}));
 }
 
-COVEY_INLINE std::size_t team_leader::first_rank() const noexcept {
-    return static_cast<std::size_t>(std::ranges::min_element(m_places, {}, &held_place::where) - m_places.begin());
-}
+COVEY_INLINE void team_leader::has_returned(std::size_t i) { m_record->note_return(static_cast<std::uint32_t>(i)); }
 
 COVEY_INLINE void team_leader::note_unfinished_end() {
     if (++m_unfinished_ends < epochs_in_vain_max) return;
@@ -304,6 +240,7 @@ COVEY_INLINE void team_leader::has_ended(const std::string& why) {
         const std::lock_guard lock(m_mutex);
         if (m_why.empty()) m_why = why;
     }
+    m_record->end_epoch();
     m_one_has_ended.set();
 }
 
@@ -369,6 +306,7 @@ COVEY_INLINE task<void> team_leader::run(std::vector<task<void>> calls) {
     m_one_is_lost.reset();
     m_lost.clear();
     static_cast<void>(co_await when_any(await_all(std::move(calls)), limit_the_rest(), look_around()));
+    m_record->rethrow_failure();
     if (m_failure != nullptr) std::rethrow_exception(m_failure);
 }
 
