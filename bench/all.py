@@ -74,6 +74,7 @@ SHORT_ARGUMENTS = {
     "sched_idle": ["--threads 2 --seconds 2"],
     "sched_parallel": ["--threads 2 --repeat 3"],
     "sched_primitives": ["--repeat 5"],
+    "shards": ["--seconds 2 --repeat 1"],
     "spread": ["--mib 128"],
     "steps": ["--shapes 2x1,16x1 --repeat 1"],
     "steps_sim": ["--peers 100"],

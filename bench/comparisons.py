@@ -35,7 +35,7 @@ RIVALS = {
 }  # fmt: skip
 
 # Programs that the benchmark page leaves out. README.md has their methods.
-ONLY_STORED = {"dataflow", "echo", "fabric", "idle", "place", "place_sim", "primitives", "simulate", "spread"}
+ONLY_STORED = {"dataflow", "echo", "fabric", "idle", "place", "place_sim", "primitives", "shards", "simulate", "spread"}
 
 ONE = "1 process each"
 TCP = "2 processes each, TCP"

@@ -32,8 +32,8 @@ if(NOT TARGET ZLIB::ZLIB)
   list(FILTER entries EXCLUDE REGEX "fashion_mnist")
 endif()
 # These spend their time in their own code. The others compile without optimization, in half the time.
-set(computing batch_inference bigfile cholesky collatz data_parallel embed_documents kmeans mandelbrot parameter_server primes search_service
-  serve_onnx train_xgboost uts wordcount)
+set(computing batch_inference bigfile cholesky collatz data_parallel embed_documents heat kmeans mandelbrot parameter_server primes
+  search_service serve_onnx train_xgboost uts wordcount)
 foreach(entry IN LISTS entries)
   if(IS_DIRECTORY ${CMAKE_CURRENT_SOURCE_DIR}/${entry})
     file(GLOB sources CONFIGURE_DEPENDS ${entry}/*.cpp)
@@ -90,6 +90,7 @@ foreach(entry IN LISTS entries)
     set_property(GLOBAL APPEND PROPERTY covey_programs ${name})
   endif()
 endforeach()
+target_link_libraries(heat PRIVATE covey::durable)
 if(TARGET label_photos)
   target_link_libraries(label_photos PRIVATE covey::data_images)
 endif()

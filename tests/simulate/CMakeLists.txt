@@ -36,7 +36,7 @@ endforeach()
 
 # The examples' own object files, linked with covey::sim. examples.py has the faults that each survives.
 foreach(name hello primes collatz failures search bigfile counter mandelbrot kmeans cholesky wordcount uts chat parameter_server
-    data_parallel inference nightly tune_hartmann)
+    data_parallel heat inference nightly tune_hartmann)
   if(NOT TARGET ${name})
     covey_simulate_test(${name} -c "print('SKIPPED: this example is not built')")
     continue()

@@ -38,6 +38,11 @@ CLAIMS: dict[str, list[tuple[str, list[str | Path], str | None]]] = {
         (ONE_LOSS, ["--steps", "30", "--points", "20"], r"loss .* are right"),
         ("delays=1,joins=1", ["--steps", "30", "--points", "20", "--kill", "15"], r"loss .* are right"),
     ],
+    # It checks its own result. A commit at every step puts the faults into the commits.
+    "heat": [
+        ("kills=1,partitions=2,joins=1,max_fault_length=20s", ["2", "8", "1"], None),
+        ("kills=3,lost_hosts=1,pauses=1,partitions=2,joins=1,leaves=1,restarts=2", ["2", "8", "1", "--durable"], None),
+    ],
     "inference": [(ANY, ["--seconds", "1", "--rate", "20"], None)],
     "nightly": [("kills=1,lost_hosts=1,pauses=1,partitions=1,delays=1,joins=1,leaves=1,restarts=2", [], r"total \d+")],
     "tune_hartmann": [(ANY, ["--trials", "8"], r"best .*")],
