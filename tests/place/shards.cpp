@@ -223,7 +223,7 @@ TEST_CASE("a shard that is lost with all its copies is an error", "[place][team]
 
 /// Returns the least memory in use during the second thousand of the commits, and during the last.
 task<std::pair<std::size_t, std::size_t>> commit_often(team& mine, int count) {
-    const pieces share{{static_cast<int>(mine.rank()), std::vector<int>(100)}};
+    const pieces share{{static_cast<int>(mine.rank()), std::vector<int>(2048)}};
     std::size_t early = SIZE_MAX, late = SIZE_MAX;
     for (int step = 0; step < count; ++step) {
         co_await mine.commit_shards(share, step);
@@ -240,7 +240,8 @@ TEST_CASE("memory stays bounded over 10,000 commits of shards", "[place][team][s
     covey_test_call::group peers(3);
     const auto [early, late] = peers[0].run(run_team({.least = 3}, fn<commit_often>, 10'000));
     CAPTURE(early, late);
-    CHECK(late < early + (256 << 10));  // 11 bytes for each shard of the commits between
+    // The commits between have 190 MiB of shards. The threads' bounded pools of frames fill slowly, by about 2 MiB.
+    CHECK(late < early + (4 << 20));
 }
 
 }  // namespace covey_test_shards
