@@ -1,6 +1,8 @@
 #!/usr/bin/env python3
 """Measures the Python package against Ray and ProcessPoolExecutor, each with two workers and a task that returns its argument.
 
+Another task reads a small global dictionary, and a generator's integers are compared with those through a multiprocessing.Pipe.
+
 The build links it as bin/bench_python. It needs `tools/deps ray` and the wheel of `tools/wheel`. The three take turns, and each figure is
 a median. All run in a network namespace that has only loopback, after strace has shown that Ray names no other address there.
 """
@@ -27,12 +29,15 @@ NAMES = {"ray": "Ray", "pool": "ProcessPoolExecutor"}
 # The name, key and unit of each figure, the rival, and the goal for the ratio.
 FIGURES = [
     ("tasks", "rate", "tasks/s", "ray", 25.0),
+    ("tasks that read a global", "global rate", "tasks/s", "ray", 25.0),
     ("task round trip", "round trip", "us", "ray", 0.1),
     ("actor call", "actor", "us", "ray", 0.2),
     ("start of an actor", "actor start", "ms", "ray", 0.2),
     ("start to the first result", "start", "s", "ray", 0.1),
     ("CPU time per task", "cpu", "us", "ray", None),
     ("tasks, against the pool", "rate", "tasks/s", "pool", 5.0),
+    ("tasks that read a global, against the pool", "global rate", "tasks/s", "pool", 5.0),
+    ("a generator's item, against a Pipe", "item", "us", "pool", 2.0),
     ("task round trip, against the pool", "round trip", "us", "pool", None),
     ("start to the first result, against the pool", "start", "s", "pool", None),
     ("CPU time per task, against the pool", "cpu", "us", "pool", 0.5),

@@ -1,18 +1,42 @@
 """Measures one runtime with two workers, for python.py, and prints the figures as JSON: python_runtimes.py covey|ray|pool [--start]"""
 
+import functools
 import json
 import statistics
 import sys
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Any, NamedTuple
 
 WORKERS = 2
 SECONDS = 1.5  # of each measurement
+ITEMS = 100_000
+SETTINGS = {"scale": 1, "offset": 0}
 
 
 def identity(value: int) -> int:
     return value
+
+
+def scaled(value: int) -> int:
+    return value * SETTINGS["scale"] + SETTINGS["offset"]
+
+
+def numbers() -> Iterator[int]:
+    yield from range(ITEMS)
+
+
+def send_numbers(end: Any) -> None:
+    for each in numbers():
+        end.send(each)
+
+
+def numbers_from_pipe() -> Iterator[int]:
+    import multiprocessing
+
+    reader, writer = multiprocessing.Pipe(duplex=False)
+    multiprocessing.Process(target=send_numbers, args=(writer,)).start()
+    return (reader.recv() for _ in range(ITEMS))
 
 
 class Counter:
@@ -25,10 +49,11 @@ class Counter:
 
 
 class Runtime(NamedTuple):
-    submit: Callable[[int], Any]
+    remote: Callable[[Callable[[int], int]], Callable[[int], Any]]  # returns what submits a call of the function
     get: Callable[[Any], Any]
     get_all: Callable[[list[Any]], list[Any]]
     make_actor: Callable[[], Any] | None
+    stream: Callable[[], Iterator[int]] | None
     stop: Callable[[], Any]
 
 
@@ -37,16 +62,19 @@ def start(name: str) -> Runtime:
         import covey
 
         covey.init(WORKERS)
-        return Runtime(covey.remote(identity).remote, covey.get, covey.get, covey.remote(Counter).remote, covey.shutdown)
+        make_actor, stream = covey.remote(Counter).remote, covey.remote(numbers).remote
+        return Runtime(lambda f: covey.remote(f).remote, covey.get, covey.get, make_actor, stream, covey.shutdown)
     if name == "ray":
         import ray
 
         ray.init(num_cpus=WORKERS, include_dashboard=False, _node_ip_address="127.0.0.1", logging_level="ERROR")
-        return Runtime(ray.remote(identity).remote, ray.get, ray.get, ray.remote(Counter).remote, ray.shutdown)
+        remote: Callable[[Any], Any] = lambda f: ray.remote(f).remote
+        return Runtime(remote, ray.get, ray.get, ray.remote(Counter).remote, None, ray.shutdown)
     from concurrent.futures import ProcessPoolExecutor
 
     pool = ProcessPoolExecutor(WORKERS)
-    return Runtime(lambda i: pool.submit(identity, i), lambda f: f.result(), lambda fs: [f.result() for f in fs], None, pool.shutdown)
+    get, get_all = lambda f: f.result(), lambda fs: [f.result() for f in fs]
+    return Runtime(lambda f: functools.partial(pool.submit, f), get, get_all, None, numbers_from_pipe, pool.shutdown)
 
 
 def cpu_seconds() -> float:
@@ -57,12 +85,18 @@ def cpu_seconds() -> float:
     return float(sum(sum(each.cpu_times()[:2]) for each in [own, *own.children(recursive=True)]))
 
 
-def batch(runtime: Runtime, size: int) -> float:
+def batch(runtime: Runtime, submit: Callable[[int], Any], size: int) -> float:
     began = time.perf_counter()
-    results = runtime.get_all([runtime.submit(i) for i in range(size)])
+    results = runtime.get_all([submit(i) for i in range(size)])
     seconds = time.perf_counter() - began
     assert results == list(range(size))
     return seconds
+
+
+def item_us(stream: Callable[[], Iterator[int]]) -> float:
+    began = time.perf_counter()
+    assert sum(stream()) == ITEMS * (ITEMS - 1) // 2
+    return (time.perf_counter() - began) / ITEMS * 1e6
 
 
 def round_trip_us(call: Callable[[], Any]) -> float:
@@ -90,15 +124,20 @@ def actor_start_ms(runtime: Runtime, make_actor: Callable[[], Any]) -> float:
 def main() -> None:
     began = time.perf_counter()
     runtime = start(sys.argv[1])
-    assert runtime.get(runtime.submit(1)) == 1
+    submit, submit_scaled = runtime.remote(identity), runtime.remote(scaled)
+    assert runtime.get(submit(1)) == 1
     figures = {"start": time.perf_counter() - began}
     if "--start" not in sys.argv:
-        batch(runtime, 1000)
-        size = max(1000, round(SECONDS * 1000 / batch(runtime, 1000)))
+        batch(runtime, submit, 1000)
+        size = max(1000, round(SECONDS * 1000 / batch(runtime, submit, 1000)))
         cpu = cpu_seconds()
-        figures["rate"] = size / batch(runtime, size)
+        figures["rate"] = size / batch(runtime, submit, size)
         figures["cpu"] = (cpu_seconds() - cpu) / size * 1e6
-        figures["round trip"] = round_trip_us(lambda: runtime.get(runtime.submit(1)))
+        batch(runtime, submit_scaled, 100)
+        figures["global rate"] = size / batch(runtime, submit_scaled, size)
+        figures["round trip"] = round_trip_us(lambda: runtime.get(submit(1)))
+        if runtime.stream is not None:
+            figures["item"] = item_us(runtime.stream)
         if runtime.make_actor is not None:
             add = runtime.make_actor().add.remote
             runtime.get(add(1))
