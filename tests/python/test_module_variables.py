@@ -86,6 +86,28 @@ def test_a_large_value_is_compared_for_each_map_and_executor():
     """)
 
 
+def test_a_change_in_place_reaches_all_that_hold_the_object():
+    write(
+        "held.py",
+        """
+        import dataclasses, numpy
+        @dataclasses.dataclass(slots=True)
+        class Limits:
+            size: int = 1
+            name: str = "a"
+        limits, weights = Limits(), numpy.zeros(3)
+        def read(_, limits=limits, weights=weights): return limits.size, hasattr(limits, "name"), weights.sum()
+        """,
+    )
+    check("""
+        import held
+        assert covey.remote(held.read).map([0]) == [(1, True, 0)]
+        held.limits.size, held.weights[1] = 5, 2
+        del held.limits.name
+        assert covey.remote(held.read).map([0]) == [(5, False, 2)]
+    """)
+
+
 def test_an_unchanged_variable_is_the_worker_s_and_is_not_sent():
     check("""
         import os
@@ -117,6 +139,32 @@ def test_a_module_is_imported_with_the_values_that_it_found_in_the_script():
         import late
         assert call(config.scale, 1) == 2
         assert call(lambda: (late.RATE, early.RATE, config.RATE, config.SIZES)) == (2, 1, 2, {"batch": 8, "early": 1, "late": 1})
+    """)
+
+
+@pytest.mark.parametrize("order", ["registry first second", "registry second first", "second registry", "first"])
+def test_an_import_registers_once_whatever_the_worker_has_imported_before(order):
+    write("registry.py", "TABLE = {}\ndef add(f):\n    assert f.__name__ not in TABLE\n    TABLE[f.__name__] = f")
+    for name in "first", "second", "only_in_task":
+        write(f"{name}.py", f"from registry import TABLE, add\nFOUND = list(TABLE)\ndef {name}(): pass\nadd({name})")
+    check(f"""
+        import first, second
+        for name in {order.split()}:
+            assert call(lambda: list(__import__(name).TABLE)) == ["first", "second"]
+        assert call(lambda: (first.FOUND, second.FOUND)) == ([], ["first"])
+        assert call(lambda: (__import__("only_in_task").FOUND, list(first.TABLE))) == (["first", "second"], ["first", "second", "only_in_task"])
+    """)
+
+
+def test_a_module_finds_the_values_from_the_time_of_its_import():
+    for name in "in_script", "only_in_task":
+        write(f"{name}.py", "from config import RATE")
+    check("""
+        config.RATE = 2
+        import in_script
+        config.RATE = 3
+        assert call(config.scale, 1) == 3
+        assert call(lambda: (in_script.RATE, __import__("only_in_task").RATE, config.RATE)) == (2, 3, 3)
     """)
 
 

@@ -4,6 +4,7 @@ A *change* is one of the classes here. Where a value cannot be pickled as a whol
 """
 
 import collections
+import contextlib
 import pickle
 import types
 from collections.abc import Callable
@@ -52,8 +53,9 @@ def attributes_of(value: Any) -> dict[str, Any] | None:
 
 
 def _has_only_attributes(kind: Any) -> bool:
+    """An object with slots that is hashed by its value, such as a UUID, may be a shared constant."""
     is_plain = kind.__new__ is object.__new__ or kind is types.SimpleNamespace
-    return is_plain and not any(vars(each).get("__slots__") for each in kind.__mro__)
+    return is_plain and (kind.__hash__ in (None, object.__hash__) or not any(vars(each).get("__slots__") for each in kind.__mro__))
 
 
 def entries_of(value: Any) -> Any:
@@ -62,6 +64,16 @@ def entries_of(value: Any) -> Any:
     if issubclass(kind, (dict, list)):
         return value
     return None if issubclass(kind, (type, types.ModuleType, types.FunctionType)) or _caches.is_cache(value) else attributes_of(value)
+
+
+def refill(entries: Any, contents: dict[Any, Any]) -> None:
+    """Replaces those of a dictionary, or of a list by their indices."""
+    entries.clear()
+    entries.extend(contents.values()) if isinstance(entries, list) else entries.update(contents)
+
+
+def copy_of(entries: Any) -> dict[Any, Any]:
+    return dict(enumerate(entries) if isinstance(entries, list) else entries.items())
 
 
 class Whole(NamedTuple):
@@ -81,11 +93,15 @@ class Whole(NamedTuple):
         elif isinstance(own, (list, collections.deque, bytearray)):
             own.clear()
             own.extend(value)
+        elif type(own).__name__ == "ndarray" and own.flags.owndata and own.flags.writeable and (own.shape, own.dtype) == (value.shape, value.dtype):
+            own[...] = value
         elif not _has_only_attributes(type(own)):
             return value
+        for slot in [each for kind in type(own).__mro__ for each in vars(kind).values() if type(each) is types.MemberDescriptorType]:
+            with contextlib.suppress(AttributeError):  # both lack it, or it is read-only
+                slot.__set__(own, slot.__get__(value)) if hasattr(value, slot.__name__) else slot.__delete__(own)
         if (attributes := attributes_of(own)) is not None:
-            attributes.clear()
-            attributes.update(vars(value))
+            refill(attributes, vars(value))
         return own
 
 
@@ -105,14 +121,12 @@ class Entries(NamedTuple):
     def merge(self, own: Any, title: str) -> Any:
         if (entries := entries_of(own)) is None:
             return Unsent("it holds something that cannot be pickled").merge(own, title) if self.changes else own
-        before = dict(enumerate(entries)) if isinstance(entries, list) else dict(entries)
+        before = copy_of(entries)
         after = {} if self.is_complete else dict(before)
         for key, change in self.changes.items():
             place = f"{title}[{key!r}]" if entries is own else f"{title}.{key}"
             after[key] = before.get(key, MISSING) if change is None else change.merge(before.get(key, MISSING), place)
-        entries.clear()
-        after = {key: each for key, each in after.items() if each is not MISSING}
-        entries.extend(after.values()) if isinstance(entries, list) else entries.update(after)
+        refill(entries, {key: each for key, each in after.items() if each is not MISSING})
         return own
 
 
@@ -131,7 +145,7 @@ class Describer(NamedTuple):
             return Unsent(cause)
         if (entries := entries_of(value)) is None:
             return None
-        items = list(enumerate(entries) if isinstance(entries, list) else entries.items())
+        items = list(copy_of(entries).items())
         if self.is_foreign(value):  # such as a client with a connection, of which only the settings can be told from its workings
             items = [(key, each) for key, each in items if type(each) in ATOMS and not str(key).startswith("_")]
         if not ATOMS.issuperset(type(key) for key, _ in items):

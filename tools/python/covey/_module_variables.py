@@ -13,7 +13,7 @@ from collections.abc import Collection, Iterator, Mapping
 from typing import Any, NamedTuple
 
 from . import _caches, _contents, _draws, _generators, _merging, _module_baselines, _modules, _names, _native, _pickling, _registries
-from ._changes import MISSING, Entries
+from ._changes import MISSING, Entries, copy_of, entries_of, refill
 from ._kept import Stale
 from ._module_baselines import SMALL_BYTES, UNKNOWN, Known, Namespace, Variable
 from ._protocol import ATOMS
@@ -30,7 +30,7 @@ class State(NamedTuple):
     """It is replaced, and never changed."""
 
     values: Mapping[Variable, Change]
-    visible: Mapping[str, frozenset[Variable]]  # by module, those that had changed when the script imported it
+    visible: Mapping[str, Mapping[Variable, Change | None]]  # by module, `values` when the script imported it; None: a large one
 
     def only_certain(self) -> "State":
         """For a process whose imports are meant to find other things, such as its own rank, folders and secrets."""
@@ -64,7 +64,7 @@ _watch: _Watch | None = None
 _generation: int | None = None  # of the modules that are tracked
 _adopted = State({}, {})
 _applied: dict[Variable, Change] = {}
-_hidden: dict[Variable, Any] = {}  # from a module that the script has imported before it assigned them
+_unchanged: dict[int, tuple[Any, dict[Any, Any]]] = {}  # by id, the entries of objects, with a copy from before the script's changes
 _subclasses: dict[Variable, Any] = {}  # as the script has sent them last, or as a worker keeps them alive
 
 
@@ -72,15 +72,15 @@ def _track(module: Any, is_late: bool) -> list[Namespace]:
     global _watch, state
     name, found = module.__name__, _module_baselines.namespaces_of(module, is_late)
     with _lock:
-        tables: list[dict[Any, Any]] = [_namespaces, _applied, _hidden]
+        tables: list[dict[Any, Any]] = [_namespaces, _applied]
         for table in tables if (name, "") in _namespaces else ():  # the module is reloaded
             for key in [key for key in table if key[0] == name]:
                 del table[key]
         _pickling.replaced.difference_update([each for each in _pickling.replaced if each[0] == name])
         _namespaces.update({(name, each.prefix): each for each in found})
         _registries.are_subclasses_listed |= any("__subclasses__" in _names.used_by(each.value) for each in found[0].known.values())
-        if not _module_baselines.in_worker and any(key[0] == name for key in state.values):
-            state = state._replace(values={key: each for key, each in state.values.items() if key[0] != name})
+        if not _module_baselines.in_worker:
+            state = State({key: each for key, each in state.values.items() if key[0] != name}, {name: {}, **state.visible})
         _watch = None
     return found
 
@@ -223,6 +223,8 @@ def _apply(variable: Variable, change: Change) -> None:
     namespace, name = _namespaces[variable[:2]], variable[2]
     _applied[variable], _watch = change, None
     description, own = pickle.loads(change.data), namespace.imported.get(name, UNKNOWN).value
+    if change.is_certain and (entries := entries_of(own)) is not None and id(entries) not in _unchanged:
+        _unchanged[id(entries)] = entries, copy_of(entries)
     if name == _SUBCLASSES:
         _subclasses[variable] = description.merge(None, "")  # which creates the script's classes
         return _registries.repeat(_subclasses[variable] or [])
@@ -234,21 +236,33 @@ def _apply(variable: Variable, change: Change) -> None:
     _reseed(namespace.known[name])
 
 
-def _show(importing: str | None) -> None:
-    """Sets the variables as they were in the script while it imported that module, or else as they are now."""
-    visible = _adopted.values.keys() if importing is None else _adopted.visible.get(importing, frozenset()) & _adopted.values.keys()
-    for variable in [each for each in _hidden if each in visible or importing is None]:
-        _namespaces[variable[:2]].assign(variable[2], _hidden.pop(variable))
-    for variable in _applied.keys() - visible - _hidden.keys() if importing is not None else ():
-        namespace, name = _namespaces[variable[:2]], variable[2]
-        own, imported = namespace.entries.get(name, MISSING), namespace.imported.get(name, UNKNOWN).value
-        if _applied[variable].is_certain and own is not imported:
-            _hidden[variable] = own
-            namespace.assign(name, imported)
-    for variable in list(visible):
-        change = _adopted.values[variable]
+def _values_for(importing: str) -> Mapping[Variable, Change]:
+    """Returns those that the script had when it imported the module, or its present ones if it has not."""
+    now, then = _adopted.values, _adopted.visible.get(importing)
+    return now if then is None else {key: each or now[key] for key, each in then.items() if key in now}
+
+
+def _show(importing: str = "") -> None:
+    for variable, change in _values_for(importing).items():
         if variable[:2] in _namespaces and variable[0] not in _imports.running and _applied.get(variable) != change:
             _apply(variable, change)
+
+
+@contextlib.contextmanager
+def _hiding(variable: Variable) -> Iterator[None]:
+    """Gives it the value of its own module's import again, for an import that the script has run before the change."""
+    namespace, name = _namespaces[variable[:2]], variable[2]
+    own, imported = namespace.entries.get(name, MISSING), namespace.imported.get(name, UNKNOWN).value
+    entries, unchanged = _unchanged.get(id(entries_of(own)) if own is imported else 0, ({}, {}))
+    before = copy_of(entries), _applied.pop(variable), namespace.known.get(name, UNKNOWN)
+    refill(entries, unchanged)
+    namespace.assign(name, imported)
+    try:
+        yield
+    finally:
+        contents, _applied[variable], namespace.known[name] = before
+        refill(entries, contents)
+        namespace.assign(name, own)
 
 
 def _differences(is_thorough: bool) -> dict[Variable, Known]:
@@ -256,43 +270,47 @@ def _differences(is_thorough: bool) -> dict[Variable, Known]:
 
 
 @contextlib.contextmanager
-def _outermost_import_in_worker() -> Iterator[None]:
+def _outermost_import_in_worker(module: str) -> Iterator[None]:
     """What the import changes in other modules is not the work of a task."""
     by_tasks = _differences(is_thorough=False)
     with _draws.keeping_streams() if _draws.is_in_task() else contextlib.nullcontext():
         yield
     for variable, now in _differences(is_thorough=False).items():
-        if variable not in by_tasks and variable not in _hidden:
+        if variable not in by_tasks:
             _namespaces[variable[:2]].known[variable[2]] = now
-            _applied.pop(variable, None)  # the script's value has this change already
+            if module in _adopted.visible:  # so the script's value has this change already
+                _applied.pop(variable, None)
 
 
 @contextlib.contextmanager
 def _around_import(module: Any) -> Iterator[None]:
     global state
-    running, in_worker = _imports.running, _module_baselines.in_worker
+    name, running, in_worker = module.__name__, _imports.running, _module_baselines.in_worker
     if not in_worker:
         with _lock:
             if not running:
                 _look(is_thorough=False)
-            if changed := frozenset(key for key, each in state.values.items() if each.is_certain):
-                state = state._replace(visible={**state.visible, module.__name__: changed})
+            changed = {key: each if len(each.data) < SMALL_BYTES else None for key, each in state.values.items() if each.is_certain}
+            state = state._replace(visible={**state.visible, name: changed})
     try:
-        with _outermost_import_in_worker() if in_worker and not running else contextlib.nullcontext():
-            running.append(module.__name__)
-            try:
-                _show(module.__name__)
-                yield
-                _imports.finished += _track(module, is_late=False)
-            finally:
-                running.pop()
+        with contextlib.ExitStack() as stack:
+            if in_worker and not running:
+                stack.enter_context(_outermost_import_in_worker(name))
+            running.append(name)
+            stack.callback(running.pop)
+            wanted = _values_for(name)
+            for variable in [key for key, each in _applied.items() if each.is_certain and each != wanted.get(key) and key[0] != name]:
+                stack.enter_context(_hiding(variable))
+            _show(name)
+            yield
+            _imports.finished += _track(module, is_late=False)
     finally:
         finished, _imports.finished = ([], _imports.finished) if running else (_imports.finished, [])
         for namespace in finished:
             namespace.complete()
             for each in namespace.known.values():
                 _reseed(each)
-        _show(running[-1] if running else None)
+        _show(running[-1] if running else "")
 
 
 def _reset_caches_using(names: set[str]) -> None:
@@ -317,7 +335,7 @@ def start_again(is_thorough: bool, changed: Collection[Variable] = ()) -> None:
         _namespaces[variable[:2]].assign(variable[2], value)
     if names := {name for _, _, name in (*found, *changed)}:
         _reset_caches_using(names)
-    _show(None)
+    _show()
 
 
 def changes_in(theirs: State) -> set[Variable]:
@@ -333,7 +351,7 @@ def adopt(theirs: State, may_restart: bool = False) -> None:
     if may_restart and any(each.is_certain and key not in certain for key, each in _applied.items()):
         raise Stale
     _adopted = state = theirs
-    _show(None)
+    _show()
 
 
 _track_others()
