@@ -147,6 +147,17 @@ def test_calls_get_dask_s_configuration():
     """)
 
 
+def test_calls_get_astropy_s_cosmology():
+    script("""
+        import covey
+        from astropy.cosmology import default_cosmology
+        read = covey.remote(lambda: default_cosmology.get().name)
+        with default_cosmology.set("WMAP9"):
+            assert read.remote().result() == "WMAP9"
+        assert read.remote().result() == read() != "WMAP9"
+    """)
+
+
 def test_a_grid_search_gives_the_serial_result_while_a_worker_is_killed(tmp_path, two_workers):
     caller = os.getpid()
 

@@ -76,3 +76,25 @@ def test_the_filters_of_a_logger_see_each_record_once():
         assert seen == [("secret",)] * 4
     """)
     assert done.stderr == "key ***\n" * 3
+
+
+def test_a_library_makes_its_logger_with_its_own_class():
+    """As Astropy does."""
+    text = """
+        import logging
+        class Own(logging.Logger):
+            def set_up(self): self.setLevel(20)
+        logging.setLoggerClass(Own)
+        log = logging.getLogger("own")
+        logging.setLoggerClass(logging.Logger)
+        log.set_up()
+        def level(): return log.level
+    """
+    write("library.py", text)
+    script("""
+        import covey, library
+        covey.init(1)
+        library.log.setLevel(40)
+        covey.remote(abs).remote(1).result()
+        assert covey.remote(library.level).remote().result() == 40
+    """)

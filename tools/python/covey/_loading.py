@@ -167,7 +167,7 @@ def _load(job: Job, context: Context, is_method: bool, takes_settings: bool) -> 
         raise Mismatch(f"{type(failure).__name__}: {failure}") from None
     finally:
         has_imported = _compare(context)
-    if takes_settings and context.settings is not _settings.Applied.settings:
+    if takes_settings and (has_imported or context.settings is not _settings.Applied.settings):
         _settings.apply(context.settings)
     if takes_settings and (has_imported or is_method or _channel.is_threaded):  # some settings belong to a thread
         _libraries.apply(context.settings.libraries, is_forced=has_imported and _channel.is_in_plain_task())

@@ -25,6 +25,7 @@ class Settings(NamedTuple):
     directory: str
     filters: list[tuple[Any, ...]]  # each category as its module and name, so that it needs no import
     loggers: dict[str, LoggerState]
+    special_loggers: set[str]  # a library's import makes each with a class of its own, and fails if it exists already
     disabled_level: int
     authkey: bytes | None
     argv: list[str]
@@ -77,6 +78,7 @@ def current() -> Settings:
         signs[0],
         [(action, text, _name_of(category), *rest) for action, text, category, *rest in warnings.filters],
         {name: state for name, state in states.items() if state != _PLAIN_LOGGER or not name},
+        {name for name, each in named.items() if type(each) not in (logging.Logger, logging.getLoggerClass())},
         root.manager.disable,
         bytes(process.current_process().authkey) if hasattr(process, "current_process") else None,  # type: ignore[union-attr]
         [str(each) for each in sys.argv],
@@ -179,6 +181,7 @@ class Applied:
 
     settings: Settings | None = None
     filters: list[tuple[Any, ...]] = []  # noqa: RUF012
+    loggers: dict[str, LoggerState] = {}  # noqa: RUF012
     directory = ""
 
 
@@ -241,9 +244,9 @@ def apply(theirs: Settings) -> None:
         warnings.filters.extend([*Applied.filters, *own])  # type: ignore[attr-defined]
     if before is None:
         logging.lastResort = _Forwarder(None, logging.WARNING)  # type: ignore[assignment]
-    loggers = before.loggers if before is not None else {}
-    for name in loggers.keys() | theirs.loggers.keys():
-        if loggers.get(name) != theirs.loggers.get(name):
-            _apply_logger(name, theirs.loggers.get(name, _PLAIN_LOGGER))
+    missing = {name for name in theirs.special_loggers if not isinstance(logging.root.manager.loggerDict.get(name), logging.Logger)}
+    loggers, Applied.loggers = Applied.loggers, {name: each for name, each in theirs.loggers.items() if name not in missing}
+    for name in {name for name, _ in loggers.items() ^ Applied.loggers.items()}:
+        _apply_logger(name, Applied.loggers.get(name, _PLAIN_LOGGER))
     if before is None or before.disabled_level != theirs.disabled_level:
         logging.disable(theirs.disabled_level)
