@@ -462,3 +462,16 @@ def test_a_crash_in_a_constructor_is_a_lost_actor():
         for start in (kind.remote, kind.options(name="named").remote, lambda: covey.Pool(kind, 1), lambda: covey.Gang(kind, 1)):
             assert (text := failure_of(start)) == "actor lost: the process of Crashing has ended: exit code 3", text
     """)
+
+
+@pytest.mark.unsanitized
+def test_actors_that_find_no_free_descriptor_say_so():
+    script("""
+        import resource
+        resource.setrlimit(resource.RLIMIT_NOFILE, (80, 80))
+        import covey
+        covey.init(1)
+        actors = [covey.remote(list).remote() for _ in range(90)]
+        failures = list(filter(None, [each.exception() for each in [actor.copy.remote() for actor in actors]]))
+        assert failures and all("too many open files" in str(each).lower() for each in failures), set(map(str, failures))
+    """)

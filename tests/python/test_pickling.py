@@ -29,8 +29,8 @@ def test_what_only_a_child_process_can_use_is_refused_with_a_remedy():
         for shared in multiprocessing.Lock(), multiprocessing.Queue(), multiprocessing.Value("i"):
             with pytest.raises(covey.Error, match="multiprocessing.Manager"):
                 covey.Executor(initializer=id, initargs=[shared])
-        with multiprocessing.get_context("fork").Manager() as manager:
-            with covey.Executor(initializer=lambda lock: lock.acquire(), initargs=[lock := manager.Lock()]) as executor:
+        with (context := multiprocessing.get_context("fork")).Manager() as manager:
+            with covey.Executor(mp_context=context, initializer=lambda lock: lock.acquire(), initargs=[lock := manager.Lock()]) as executor:
                 assert executor.submit(abs, -1).result() == 1 and not lock.acquire(False)
     """)
 

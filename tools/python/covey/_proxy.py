@@ -1,5 +1,6 @@
 """Lets an interpreter use the worker's peer: each object of `_native` that it gets stands for one that _bridge.py keeps."""
 
+import array  # noqa: F401  # the socket module would load it to pass a descriptor, when none may be free
 import collections
 import contextlib
 import functools
