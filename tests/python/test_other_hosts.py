@@ -45,7 +45,7 @@ def test_reading_a_variable_that_only_the_script_has_raises(address):
             os.environ["KEY"] = "own"
             return os.getenv("XDG_OWN"), os.environ.setdefault("QUIET", "yes"), os.getenv("KEY")
         assert call(harmless) == (None, "yes", "own")
-        assert b"hidden" not in covey._session.kept().code.pickled_context()[1]
+        assert b"hidden" not in covey._session.kept().code.pickled_context()
     """
     write("early.py", "import os\nKEY = os.environ['KEY']")
     run(f"1, address={address!r}, env=dict(GIVEN='1')", text, first="import early", KEY="hidden", GIVEN="2", OF_DAEMON="2")

@@ -112,9 +112,6 @@ class _Connection:
     def invoke(self, target: Any, name: str, args: tuple[Any, ...]) -> Any:
         return getattr(target, name)(*args)
 
-    def attribute(self, target: Any, name: str) -> Any:
-        return getattr(target, name)
-
     def ask_job(self, name: str, *args: Any) -> Any:
         return self._job and getattr(self._job, name)(*args)
 

@@ -28,11 +28,10 @@ def cancel(what: "Future[Any] | Stream[Any] | Iterable[Future[Any] | Stream[Any]
     """
     given = [what] if isinstance(what, (concurrent.futures.Future, Stream)) else list(what)
     futures = [each for each in given if not isinstance(each, Stream)]
-    for stream in given:
-        if isinstance(stream, Stream):
-            stream._interrupt()
-    for each in futures:
-        if not isinstance(each, Future) and not (isinstance(each, concurrent.futures.Future) and each.done()):
+    for each in given:
+        if isinstance(each, Stream):
+            each._interrupt()
+        elif not isinstance(each, Future) and not (isinstance(each, concurrent.futures.Future) and each.done()):
             raise TypeError(f"covey.cancel takes futures of covey, not {type(each).__name__}")
     running = [each for each in reversed(futures) if not each.cancel()]  # queued ones first, or they would take the free workers
     stopped = [isinstance(each, Future) and each._interrupt() for each in running]

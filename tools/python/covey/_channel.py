@@ -107,13 +107,11 @@ class Channel:
         with self._send_lock:
             try:
                 self._sender = threading.get_ident()
-                if len(data) <= _READ_SIZE:
+                if len(data) <= _READ_SIZE or status == PRINTED:  # an interruption must not come between the two
                     self._connection.sendall(head + data)
-                elif status != PRINTED:
+                else:
                     self._connection.sendall(head)
                     self._connection.sendall(data)
-                else:
-                    self._connection.sendall(head + data)  # an interruption must not come between the two
             except OSError:
                 os._exit(1)  # the worker has gone
             finally:

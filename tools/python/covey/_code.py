@@ -112,10 +112,9 @@ class Publisher:
             known = self._variables = state, state._replace(values=values), list(large.values())
         return known[1:]
 
-    def pickled_context(self) -> tuple[int, bytes]:
-        """Returns a complete one with its key, for an actor, which may restart when this process has gone."""
-        data = self._dump_context(0, _for_workers(_module_variables.state))
-        return hash_of(data), data
+    def pickled_context(self) -> bytes:
+        """Returns a complete one, for an actor, which may restart when this process has gone."""
+        return self._dump_context(0, _for_workers(_module_variables.state))
 
     def published(self, function: Callable[..., Any]) -> _native.Code | None:
         """Returns None if the function is to be pickled with the arguments, as a lambda or closure is when it is used for the first time."""

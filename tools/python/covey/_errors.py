@@ -31,15 +31,11 @@ _CLASSES: dict[str, type[Error]] = {
 _NATIVE_NAMES = (r"(?<![^\s,])[^\s,]*pycovey[^\s,]*instance", "the actor"), (r"(?<![^\s,])[^\s,]*pycovey", "the task")
 
 
-def error(message: str, code: str) -> Error:
-    return _CLASSES.get(code, Error)(message, code)
-
-
 def error_of(number: int, message: str) -> Error:
     code = _CODES[number] if number < len(_CODES) else "failed"
     for pattern, words in _NATIVE_NAMES:
         message = re.sub(pattern + r"[^\s,]*?(?=[,;:]?(?:\s|$))", words, message)
-    return error(message + ("; an actor outlives its host only with `restarts`" if code == "unknown_peer" else ""), code)
+    return _CLASSES.get(code, Error)(message + ("; an actor outlives its host only with `restarts`" if code == "unknown_peer" else ""), code)
 
 
 def with_source_lines(text: str) -> str:

@@ -111,7 +111,7 @@ class Reduced:
     """Is pickled as a call."""
 
     def __init__(self, *reduced: Any) -> None:
-        self._reduced = reduced
+        self.reduced = reduced
 
     def __reduce__(self) -> tuple[Any, ...]:
-        return self._reduced
+        return self.reduced

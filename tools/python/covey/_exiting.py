@@ -12,7 +12,7 @@ import types
 import weakref
 from typing import Any, NoReturn
 
-from . import _channel, _kept, _new_files, _running
+from . import _kept, _new_files, _running
 from ._changes import attributes_of
 
 _actors: "weakref.WeakValueDictionary[int, Any]" = weakref.WeakValueDictionary()  # by id
@@ -21,11 +21,6 @@ _actors: "weakref.WeakValueDictionary[int, Any]" = weakref.WeakValueDictionary()
 def note_actor(instance: Any) -> None:
     with contextlib.suppress(TypeError):  # it takes no weak reference
         _actors[id(instance)] = instance
-
-
-def cancel_coroutines(loop: Any) -> None:
-    if loop is not None and not loop.is_closed():
-        loop.run_until_complete(_running.cancel_other_tasks("an actor or worker", _channel.warn))
 
 
 def _reachable_from(roots: list[Any]) -> set[int]:

@@ -12,7 +12,7 @@ from ._code import Wrapper
 from ._errors import format_traceback
 from ._protocol import CPP_CALL_METHOD, CPP_CREATE, CPP_DROP, CPP_RAISED, CPP_REFUSED, CPP_RETURNED, Payload
 
-_instances: dict[int, Any] = {}
+instances: dict[int, Any] = {}
 
 
 class Failure(NamedTuple):
@@ -22,18 +22,12 @@ class Failure(NamedTuple):
     handles: list[Any] | None
 
 
-def has_objects() -> bool:
-    return bool(_instances)
-
-
 @functools.lru_cache(maxsize=1024)
 def _parameters(function: Any, is_bound: bool) -> tuple[inspect.Signature, dict[str, Any]] | None:
     try:
-        signature = inspect.signature(function)
+        signature = inspect.signature(functools.partial(function, None) if is_bound else function)
     except (TypeError, ValueError):
         return None
-    if is_bound:
-        signature = inspect.signature(functools.partial(function, None))
     is_plain_class = isinstance(function, type) and inspect.isfunction(function.__init__)  # type: ignore[misc]
     return signature, _convert.hints_of(function.__init__ if is_plain_class else function)
 
@@ -76,7 +70,7 @@ def _raised(error: BaseException) -> Payload:
 
 def _returned(result: Any, action: int, instance: int, name: str, function: Any) -> Payload:
     if action == CPP_CREATE:
-        _instances[instance], result = result, None
+        instances[instance], result = result, None
     fingerprint = _modules.fingerprint_of(str(getattr(function, "__module__", "")))
     version = f"Python {sys.version_info[0]}.{sys.version_info[1]} {fingerprint}".rstrip() if action != CPP_CALL_METHOD else ""
     return _reply(CPP_RETURNED, _convert.for_cpp(result, _convert.Path(f"the result of {name}")), version=version)
@@ -94,10 +88,10 @@ def answer(payload: Payload) -> Payload | Coroutine[Any, Any, Payload]:
     try:
         action, instance, (name,), arguments = _native.decode_message(*payload, _convert.make_array)
         if action == CPP_DROP:
-            _instances.pop(instance, None)
+            instances.pop(instance, None)
             return _reply(CPP_RETURNED)
         try:
-            function = getattr(_instances[instance], name) if action == CPP_CALL_METHOD else resolve(name)
+            function = getattr(instances[instance], name) if action == CPP_CALL_METHOD else resolve(name)
         except (ImportError, AttributeError) as error:
             if action == CPP_CALL_METHOD:
                 raise

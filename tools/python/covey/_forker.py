@@ -37,7 +37,7 @@ class Start(NamedTuple):
     gpus: int  # a bit for each
     task_index: int | None  # among those for tasks without GPUs
     connection: socket.socket
-    is_threaded: bool = False
+    is_threaded: bool
 
 
 def _set(option: int, value: int) -> None:
@@ -111,15 +111,14 @@ class _Forker:
     def _obey(self, command: bytes, files: list[int]) -> Start | None:
         verb, number, threads, gpus, runs_tasks, is_threaded = _COMMAND.unpack(command)
         if verb == _START:
-            started = self._fork(number, threads, gpus, bool(runs_tasks), files[0])
-            return None if started is None else started._replace(is_threaded=bool(is_threaded))
+            return self._fork(number, threads, gpus, bool(runs_tasks), bool(is_threaded), files[0])
         if number in self._pids and verb == _CLOSE:
             self._deadlines[number] = time.monotonic() + self._grace_s
         elif number in self._pids:
             os.kill(self._pids[number], signal.SIGKILL if verb == _KILL else INTERRUPT_SIGNAL)
         return None
 
-    def _fork(self, number: int, threads: int, gpus: int, runs_tasks: bool, file: int) -> Start | None:
+    def _fork(self, number: int, threads: int, gpus: int, runs_tasks: bool, is_threaded: bool, file: int) -> Start | None:
         taken = set(self._task_indices.values())
         index = next(each for each in itertools.count() if each not in taken) if runs_tasks and not gpus else None
         try:
@@ -136,7 +135,7 @@ class _Forker:
             os.set_inheritable(file, False)
             _set(_SET_PARENT_DEATH_SIGNAL, signal.SIGKILL)
             _set(_SET_CHILD_SUBREAPER, 1)  # so that its descendants come to the forker only when it ends
-            return Start(number, threads, gpus, index, socket.socket(fileno=file))
+            return Start(number, threads, gpus, index, socket.socket(fileno=file), is_threaded)
         os.close(file)
         if pid > 0:
             self._numbers[pid], self._pids[number] = number, pid

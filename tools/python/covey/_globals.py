@@ -43,14 +43,8 @@ def _own_key(value: Any) -> Key | None:
     return ("__main__", name) if getattr(value, "__module__", "") == "__main__" and namespace("__main__").get(name) is value else None
 
 
-class _Attributes:
-    """Sets the attributes of a class when it is loaded."""
-
-    def __init__(self, kind: type, setter: _classes.SetState, state: Any) -> None:
-        self.parts = kind, setter, state
-
-    def __reduce__(self) -> tuple[Any, ...]:
-        return _classes.fill, self.parts
+class _Attributes(Reduced):
+    """Sets the attributes of a class when it is loaded. Its first argument is the class."""
 
 
 class _GroupPickler(_pickling.Pickler):
@@ -93,7 +87,7 @@ class _GroupPickler(_pickling.Pickler):
         return _bundle.make_function, (code, module, kept, closure), state, *rest
 
     def reduce_class(self, kind: type, identity: str, empty: tuple[Any, ...], setter: _classes.SetState, state: Any) -> tuple[Any, ...]:
-        self.uses.setdefault(("", identity), _Attributes(kind, setter, state))
+        self.uses.setdefault(("", identity), _Attributes(_classes.fill, (kind, setter, state)))
         if (key := _own_key(kind)) is not None:
             self.uses.setdefault(key, kind)
         return empty
@@ -230,7 +224,7 @@ def _with_all_used(key: Key, parts: dict[Key, _Group]) -> frozenset[Key]:
 
 
 class Dumped:
-    """The pickle of a Bundle, or of a list with only the value if that uses no globals and classes."""
+    """The pickle of a Bundle. That of a call that uses no globals and classes is only a list with the value."""
 
     def __init__(self, value: Any, links: Links, publish: Publish | None = None, initargs: tuple[Any, ...] | None = None) -> None:
         """Large globals go to `publish`. Those of `initargs` that are mutable globals of the script are sent as such."""
@@ -242,7 +236,7 @@ class Dumped:
         self._parts = [_Group({VALUE: value}, links, _GroupPickler(self._has_arguments))]
         subclasses = self._add_used()
         self.data = self._parts[0].data
-        if len(self._found) > 1:
+        if len(self._found) > 1 or links[1] is None:
             self.data = pickle.dumps(self._bundle(subclasses), PROTOCOL)
 
     def _add(self, uses: dict[Key, Any]) -> None:
@@ -273,7 +267,7 @@ class Dumped:
     def _bundle(self, subclasses: list[type]) -> Bundle:
         groups, parts = self._joined(), {each.keys[0]: each for each in self._parts[1:]}
         self.codes = [each.published for each in groups if each.published is not None]
-        identities = {each.parts[0]: key[1] for key, each in self._found.items() if type(each) is _Attributes}
+        identities = {each.reduced[1][0]: key[1] for key, each in self._found.items() if type(each) is _Attributes}
         kinds = [each for each in identities if not issubclass(each, enum.Enum)]
         has_hooks = any(type(each) in kinds or "__init_subclass__" in vars(each) for each in kinds)
         small = [key for key, each in parts.items() if key[0] and each.pickler is not None and len(each.data) < _parts.MIN_BYTES]

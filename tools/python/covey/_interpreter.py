@@ -20,9 +20,9 @@ from typing import Any, NoReturn
 from . import _channel, _context, _devices, _draws, _kept, _loading, _modules, _native, _new_files, _output, _proxy, _session, _sharing
 from ._actors import Description
 from ._channel import ENDS_BATCH, IS_SHARED, REPORTS_START, Channel, Job
-from ._errors import dump_exception, error, raise_pickled
-from ._exceptions import Reduced
-from ._exiting import cancel_coroutines, exit_process, note_actor
+from ._errors import dump_exception, raise_pickled
+from ._exceptions import CodeMismatchError, Reduced
+from ._exiting import exit_process, note_actor
 from ._loading import Call
 from ._pickling import dump_value
 from ._protocol import (
@@ -46,7 +46,7 @@ from ._protocol import (
     STARTED,
     Payload,
 )
-from ._running import Interrupted
+from ._running import Interrupted, cancel_other_tasks
 
 _NOTHING: Payload = b"", None
 # A step of a generator goes on for so long, while its items fit into the socket, where each takes some more room.
@@ -173,7 +173,8 @@ class _Runner:
                 return
 
     def _end(self) -> None:
-        cancel_coroutines(self._loop)
+        if self._loop is not None and not self._loop.is_closed():
+            self._loop.run_until_complete(cancel_other_tasks("an actor or worker", _channel.warn))
         if self._actor is not None:
             self._actor.instance = None
 
@@ -218,7 +219,7 @@ class _Runner:
 
             return Call(answer, (_loading.payload_of(job)[0],))
         assert action == CREATE
-        description, (key, pickled_context), job.data = pickle.loads(job.data)
+        description, pickled_context, job.data = pickle.loads(job.data)
         job.actor = self._actor = _Actor(description)
         if not job.flags & IS_SHARED:
             _channel.only_actor = job.actor
@@ -226,7 +227,7 @@ class _Runner:
             from ._ranks import become_rank
 
             become_rank(description)
-        kind, args, kwargs, _, context = _loading.load_constructor(job, key, pickled_context)
+        kind, args, kwargs, _, context = _loading.load_constructor(job, pickled_context)
         if description.is_concurrent:
             self._event_loop()
         return Call(functools.partial(_construct, kind) if inspect.iscoroutinefunction(kind.__init__) else kind, args, kwargs, (), context)
@@ -297,9 +298,9 @@ class _Runner:
         elif action == CALL or action == CALL_METHOD:
             payload = _sharing.dump_result(result)
         elif action == FOREIGN:
-            from ._foreign import Failure, has_objects
+            from ._foreign import Failure, instances
 
-            return self._answer(job, status, result, self._must_be_replaced(type(result) is Failure, has_objects()))
+            return self._answer(job, status, result, self._must_be_replaced(type(result) is Failure, bool(instances)))
         elif action == CREATE:
             job.actor.instance = result
             note_actor(result)
@@ -334,7 +335,7 @@ class _Runner:
         elif isinstance(failure, _modules.Mismatch) and job.action != CALL_METHOD:
             self._answer(job, REFUSED, (str(failure).encode(errors="replace"), None))
         elif isinstance(failure, _modules.Mismatch):
-            self._answer(job, RAISED, dump_exception(error(f"the actor's worker cannot run this: {failure}", "build_mismatch")))
+            self._answer(job, RAISED, dump_exception(CodeMismatchError(f"the actor's worker cannot run this: {failure}", "build_mismatch")))
         else:
             status = RAISED_RETRYABLE if isinstance(failure, retry_on) else RAISED
             self._answer(job, status, dump_exception(failure), self._must_be_replaced(has_failed=True))

@@ -1,6 +1,6 @@
 """Carries the global settings of well-known libraries, such as the precision of `decimal`, from a caller to its workers.
 
-The caller runs `refresh` and sends the result. A worker runs `watch_imports` at its start, and `apply` with what it gets. Neither imports
+The caller runs `refresh` and sends `thread.state`. A worker runs `watch_imports` at its start, and `apply` with what it gets. Neither imports
 a library for this: a worker sets one up when its own code imports it.
 """
 
@@ -57,8 +57,8 @@ def _read(name: str) -> dict[str, bytes]:
     return {key: _dump(value) for key, value in _LIBRARIES[name].read(sys.modules[name]).items()}
 
 
-def refresh() -> State:
-    """Returns the settings of the libraries that are loaded, as the same object until one changes."""
+def refresh() -> None:
+    """Puts the settings of the libraries that are loaded into `thread.state`, which stays the same object until one changes."""
     _environment.refresh()
     signs, modules = thread.signs, sys.modules
     for name, library in _LIBRARIES.items():
@@ -68,7 +68,6 @@ def refresh() -> State:
                     thread.state, signs[name] = {**thread.state, name: _read(name)}, copy_sign(sign)
             except (AttributeError, TypeError, ValueError):  # it is half imported, or another module of that name
                 continue
-    return thread.state
 
 
 def _set_up(name: str, is_forced: bool = False) -> None:

@@ -1,5 +1,6 @@
 """Turns the pickles of a job into a function and its arguments, with the caller's code and settings."""
 
+import functools
 import os
 import pickle
 import threading
@@ -8,8 +9,7 @@ from typing import Any, NamedTuple
 from . import _bundle, _channel, _classes, _generators, _kept, _libraries, _module_variables, _modules, _parts, _pickling, _proxy, _settings
 from ._channel import HAS_LINKS, IS_FROM_SCRIPT, Job
 from ._code import REUSABLE, Wrapper
-from ._errors import error
-from ._exceptions import Error
+from ._exceptions import CodeMismatchError, Error
 from ._kept import Stale
 from ._modules import Mismatch
 from ._protocol import Payload
@@ -43,8 +43,7 @@ class Call(NamedTuple):
 
 class _State:
     lock = threading.RLock()  # of the actors or tasks that share the interpreter
-    contexts: dict[int, Context] = {}  # noqa: RUF012
-    functions: dict[tuple[int, int], tuple[Any, _bundle.Loaded]] = {}  # noqa: RUF012  # by key and scope
+    functions: dict[tuple[int, int], tuple[_bundle.Bundle, _bundle.Loaded]] = {}  # noqa: RUF012  # by key and scope
     context: Context | None = None  # of the latest call that has brought settings
     scopes: set[int] = set()  # noqa: RUF012  # that have used this process's modules
     cached_bytes = 0
@@ -59,17 +58,13 @@ def payload_of(job: Job) -> tuple[Payload, list[Payload] | None]:
     return (job.data, handles), inputs
 
 
-def _context(key: int, data: bytes | None = None) -> Context:
-    known = _State.contexts.get(key)
-    if known is None:
-        if len(_State.contexts) >= _MAX_CACHED:
-            _State.contexts.clear()
-        known = _State.contexts[key] = Context(data or _proxy.request("code", key)[0])
-    return known
+@functools.lru_cache(maxsize=_MAX_CACHED)
+def _context(part: _parts.Part) -> Context:
+    return Context(_proxy.request("code", part)[0] if isinstance(part, int) else part)
 
 
 def _function(key: int) -> Any:
-    """The cache has its Bundle, or its pickle if it has none, and the function itself if that is reusable."""
+    """The cache has its Bundle, and the function itself if that is reusable."""
     known = _State.functions.get(place := (key, _kept.scope.number))
     if known is None:
         payload = _proxy.request("code", key)
@@ -79,15 +74,9 @@ def _function(key: int) -> Any:
         if len(_State.functions) >= _MAX_CACHED or _State.cached_bytes > _MAX_CACHED_BYTES:
             _State.functions.clear()
             _State.cached_bytes = len(payload[0])
-        first = pickle.loads(payload[0])
-        known = _State.functions[place] = first if type(first) is _bundle.Bundle else payload[0], _bundle.Loaded()
-        if type(first) is list:
-            known[1].value = first[0] if key & REUSABLE else None
-            return first[0]
-    source, loaded = known
-    if type(source) is _bundle.Bundle:
-        return source.open(loaded if key & REUSABLE else None)
-    return loaded.value if key & REUSABLE else pickle.loads(source)[0]
+        known = _State.functions[place] = pickle.loads(payload[0]), _bundle.Loaded()
+    bundle, loaded = known
+    return bundle.open(loaded if key & REUSABLE else None)
 
 
 def _compare(context: Context, may_reload: bool = False) -> bool:
@@ -106,7 +95,7 @@ def check_late_imports(context: Context) -> None:
     try:
         _compare(context)
     except Mismatch as failure:
-        raise error(f"the result of a worker is not used, because {failure}", "build_mismatch") from None
+        raise CodeMismatchError(f"the result of a worker is not used, because {failure}", "build_mismatch") from None
 
 
 def _initialize(key: int, context: Context) -> None:
@@ -194,8 +183,8 @@ def load_method(job: Job) -> Call:
         return _load(job, _context(job.context), is_method=True, takes_settings=bool(job.flags & IS_FROM_SCRIPT))
 
 
-def load_constructor(job: Job, key: int, data: bytes) -> Call:
+def load_constructor(job: Job, pickled_context: bytes) -> Call:
     with _State.lock:
-        loaded = _load(job, _context(key, data), is_method=True, takes_settings=True)
+        loaded = _load(job, _context(pickled_context), is_method=True, takes_settings=True)
         _State.own_classes = frozenset(_classes.current or ())
         return loaded

@@ -82,7 +82,6 @@ class Options:
         if given.get("returns") is not None and not 2 <= self.returns <= _MAX_RETURNS:
             raise ValueError(f"returns must be from 2 to {_MAX_RETURNS}, or None for one result")
         self.held = ",".join(value if name == "resources" else f"{name}={value:.10g}" for name, value in needs.items() if value)
-        needed = ", ".join(value if name == "resources" else f"{name}={value:g}" for name, value in needs.items() if value)
         is_for_method = allowed in (FOR_METHODS, FOR_ACTORS)
         self.native = _native.Options(
             numbers
@@ -90,7 +89,7 @@ class Options:
             | {
                 "where": _pairs(given.get("where")),
                 "title": title,
-                "needs": f"{title} needs {needed}" if needed and not slot.number else "",
+                "needs": f"{title} needs {self.held.replace(',', ', ')}" if self.held and not slot.number else "",
                 "threads": math.ceil(needs["cores"]),
                 "call_retries": -1 if is_for_method else _number(given, "retries", int, -1),
                 "retries": 0

@@ -75,10 +75,7 @@ def is_by_value(module: str) -> bool:
 
 def look_up(module: str, name: str) -> Any:
     __import__(module)
-    found = sys.modules[module]
-    for part in name.split("."):
-        found = getattr(found, part)
-    return found
+    return functools.reduce(getattr, name.split("."), sys.modules[module])
 
 
 def is_importable(value: Any, named_as: Any) -> bool:
@@ -239,8 +236,6 @@ def load(
 ) -> Any:
     """`then` gets the value, and may load further pickles with the same handles and inputs."""
     data, handles = payload
-    if handles is None and inputs is None and then is None:
-        return pickle.loads(data, buffers=buffers)
     outer = state.handles, state.inputs
     state.handles, state.inputs = handles, inputs
     try:

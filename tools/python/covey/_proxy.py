@@ -152,7 +152,8 @@ class _Proxy:
     def __getattr__(self, name: str) -> Any:
         if name.startswith("_"):
             raise AttributeError(name)
-        return request("attribute", self, name) if name in ("creation", "whole") else lambda *args: request("invoke", self, name, args)
+        is_property = name in ("creation", "whole")
+        return request("invoke", self, "__getattribute__", (name,)) if is_property else lambda *args: request("invoke", self, name, args)
 
     def __del__(self, release: Any = released.append) -> None:
         release(self._number)

@@ -40,14 +40,11 @@ class _Items:
         self._lines: tuple[dict[Any, Any], dict[Any, Any]] = {}, {}  # the futures of those who wait to get and to put, by token
         self._unsettled: dict[Any, Any] = {}  # lists of items, by token
 
-    async def put(self, item: Any, timeout: float | None, token: bytes | None = None) -> None:
-        await self._wait(_PUT, timeout, token)
-        self._items.append(item)
-        self._wake()
-
-    async def put_many(self, items: list[Any], token: bytes | None = None) -> None:
+    async def put(self, items: list[Any], timeout: float | None, token: bytes | None = None) -> None:
         for item in items:
-            await self.put(item, None, token)
+            await self._wait(_PUT, timeout, token)
+            self._items.append(item)
+            self._wake()
 
     async def get(self, count: int, timeout: float | None, token: bytes | None = None) -> list[Any]:
         await self._wait(_GET, timeout, token)
@@ -55,7 +52,7 @@ class _Items:
         if token is not None:
             self._unsettled[token] = items
         self._wake()
-        return [item for [item] in items]
+        return items
 
     async def settle(self, token: bytes, is_withdrawn: bool) -> None:
         items = self._unsettled.pop(token, ())
@@ -175,7 +172,7 @@ class Queue(Generic[T]):
 
     def put_many(self, items: Iterable[T]) -> None:
         """Adds items in their order, with one call to the actor. It waits until all have found room."""
-        _bound(self._actor.put_many.remote([[each] for each in items])).result()
+        _bound(self._actor.put.remote(list(items), None)).result()
 
     def get_many(self, count: int, block: bool = True, timeout: float | None = None) -> list[T]:
         """Waits for one item as `get` does, and removes up to `count` of those that are there."""
@@ -184,7 +181,7 @@ class Queue(Generic[T]):
 
     async def put_many_async(self, items: Iterable[T]) -> None:
         """As `put_many`, for coroutines. One that is cancelled may have added some of the items."""
-        await self._call(self._actor.put_many, [[each] for each in items])
+        await self._call(self._actor.put, list(items), None)
 
     async def get_many_async(self, count: int, timeout: float | None = None) -> list[T]:
         """As `get_many`, for coroutines. One that is cancelled takes no items."""

@@ -18,8 +18,7 @@ import cloudpickle
 from . import _channel, _devices, _ending, _native, _proxy, _reports, _settings
 from ._arrivals import Arrivals
 from ._code import Publisher
-from ._errors import error
-from ._exceptions import Error
+from ._exceptions import CodeMismatchError, Error, ResourceError
 from ._protocol import RETURNED
 from ._reports import Reporter
 
@@ -113,8 +112,8 @@ class Session:
             time.sleep(0.002)
         others = "; ".join(f"{name} has {version}" for name, version, _ in members if version != VERSION)
         if self.expected_peers > 1 and not any(is_worker for _, _, is_worker in members):
-            reason = f"this process has {VERSION}, and {others}" if others else _NO_WORKER
-            raise error(f"no worker can be used: {reason}", "build_mismatch" if others else "no_such_resources")
+            text = "no worker can be used: " + (f"this process has {VERSION}, and {others}" if others else _NO_WORKER)
+            raise CodeMismatchError(text, "build_mismatch") if others else ResourceError(text, "no_such_resources")
         if others:
             warnings.warn(f"some workers are not used: this process has {VERSION}, and {others}", stacklevel=2)
         if sum(bool(is_worker) for _, _, is_worker in members) > 1:

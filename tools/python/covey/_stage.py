@@ -9,16 +9,17 @@ import numbers
 from collections.abc import Mapping
 from typing import Any
 
+import numpy
+
 from . import _foreign
 
+try:
+    import pyarrow
+    from pyarrow import compute, types
+except ImportError as missing:
+    raise ImportError(f"a stage of a dataset needs pyarrow; run pip install pyarrow ({missing})") from None
+
 _TIMES = (datetime.date, datetime.time, datetime.timedelta)
-
-
-def _arrow() -> Any:
-    try:
-        return importlib.import_module("pyarrow")
-    except ImportError as error:
-        raise ImportError(f"a stage of a dataset needs pyarrow; run pip install pyarrow ({error})") from None
 
 
 def _without_tensor(value: Any) -> Any:
@@ -31,9 +32,7 @@ def _without_tensor(value: Any) -> Any:
 
 def _lists(matrix: Any) -> Any:
     """Each row becomes a list of a fixed size. Parquet has no such list of the size 0."""
-    import numpy
-
-    pyarrow, matrix = _arrow(), numpy.asanyarray(matrix)
+    matrix = numpy.asanyarray(matrix)
     lists = pyarrow.array(matrix.reshape(-1) if numpy.ma.isMaskedArray(matrix) else numpy.asarray(matrix).reshape(-1))
     for axis in reversed(range(1, matrix.ndim)):
         if matrix.shape[axis] > 0:
@@ -56,10 +55,6 @@ def _cell(value: Any) -> Any:
 
 def _has_objects(values: Any) -> bool:
     return isinstance(values, (list, tuple)) or str(getattr(values, "dtype", "")) == "object"
-
-
-def _has_matrices(values: Any) -> bool:
-    return _has_objects(values) and any(_is_matrix(each) for each in values)
 
 
 def _kind_of(value: Any) -> str:
@@ -106,7 +101,7 @@ def _objects(key: str, values: Any) -> Any:
         if _has_objects(times):
             raise TypeError(f"the column {key!r} has nanoseconds in several zones, which pyarrow drops; convert them to one zone")
         return times.array
-    return [_cell(each) for each in values] if _has_matrices(values) else values
+    return [_cell(each) for each in values] if any(map(_is_matrix, values)) else values
 
 
 def _check_periods(key: str, values: Any) -> None:
@@ -124,7 +119,7 @@ def _column(key: str, values: Any) -> Any:
     if getattr(values, "ndim", 1) > 1:
         return _lists(values)
     if getattr(getattr(values, "dtype", None), "kind", "") in ("S", "U") and hasattr(values, "flags"):
-        return _arrow().array(values.tolist(), "binary" if values.dtype.kind == "S" else "string")  # pyarrow stops at a NUL
+        return pyarrow.array(values.tolist(), "binary" if values.dtype.kind == "S" else "string")  # pyarrow stops at a NUL
     return _objects(key, values) if _has_objects(values) else values
 
 
@@ -167,16 +162,15 @@ def _from_pandas(frame: Any) -> Any:
         _check_periods(label, cells := frame.iloc[:, position])
         if _has_objects(cells) and (changed := _objects(label, cells)) is not cells:
             frame.isetitem(position, cells.map(_cell) if isinstance(changed, list) else changed)
-    return _arrow().Table.from_pandas(frame, preserve_index=False)
+    return pyarrow.Table.from_pandas(frame, preserve_index=False)
 
 
 def _table(result: Any, name: str, schema: Any) -> Any:
-    pyarrow = _arrow()
     if isinstance(result, (pyarrow.RecordBatch, pyarrow.Table)):
         return result
     if isinstance(result, Mapping):
         # Without its type, pyarrow takes a dict for a struct.
-        maps = {field.name: field.type for field in schema or () if pyarrow.types.is_map(field.type)}
+        maps = {field.name: field.type for field in schema or () if types.is_map(field.type)}
         columns = _paired_by_index(result)
         return pyarrow.table({key: pyarrow.array(each, maps[key]) if key in maps else _column(key, each) for key, each in columns.items()})
     if type(result).__module__.partition(".")[0] == "pandas" and hasattr(result, "columns"):
@@ -188,7 +182,6 @@ def _table(result: Any, name: str, schema: Any) -> Any:
 
 def _members_lost(own: Any, declared: Any) -> list[str]:
     """Returns the members of structs that a cast would drop without an error."""
-    types = _arrow().types
     if types.is_struct(own) and types.is_struct(declared):
         known = {each.name: each.type for each in declared}
         inner = [f"{each.name}.{name}" for each in own if each.name in known for name in _members_lost(each.type, known[each.name])]
@@ -198,9 +191,7 @@ def _members_lost(own: Any, declared: Any) -> list[str]:
 
 def _check_cast(values: Any, cast: Any) -> None:
     """Raises for the changes that pyarrow's safe casts allow. The rounding to a narrower float is taken as meant."""
-    pyarrow = _arrow()
-    types, own, declared = pyarrow.types, values.type, cast.type
-    compute = importlib.import_module("pyarrow.compute")
+    own, declared = values.type, cast.type
     if types.is_dictionary(own) or types.is_dictionary(declared):
         _check_cast(*(each.dictionary_decode() if types.is_dictionary(each.type) else each for each in (values, cast)))
     elif types.is_struct(own) and types.is_struct(declared):
@@ -239,7 +230,6 @@ def _check_cast(values: Any, cast: Any) -> None:
 
 
 def _with_schema(rows: Any, schema: Any, name: str) -> Any:
-    pyarrow = _arrow()
     if len(rows) == 0:
         return schema.empty_table()
     if lost := _members_lost(pyarrow.struct(rows.schema), pyarrow.struct(schema)):
@@ -262,7 +252,6 @@ class Stage:
     """What python::stage constructs."""
 
     def __init__(self, name: str, *args: Any) -> None:
-        _arrow()
         self._name = name
         factory, method = _foreign.resolve(name), "__call__"
         if not isinstance(factory, type):
@@ -275,10 +264,9 @@ class Stage:
         instance = factory(*_foreign.convert_arguments(factory, name, list(args)))
         self._method = getattr(instance, method)
         declared = getattr(instance, "output_schema", None)  # a language model may have a JSON schema under that name
-        self._schema = declared if isinstance(declared, _arrow().Schema) else None
+        self._schema = declared if isinstance(declared, pyarrow.Schema) else None
 
     def apply(self, stream: Any) -> Any:
-        pyarrow = _arrow()
         result = self._method(pyarrow.ipc.open_stream(pyarrow.py_buffer(stream)).read_next_batch())
         return self._encode_later(result) if inspect.iscoroutine(result) else self._encode(result)
 
@@ -286,9 +274,6 @@ class Stage:
         return self._encode(await result)
 
     def _encode(self, result: Any) -> Any:
-        import numpy
-
-        pyarrow = _arrow()
         rows, sink = _table(result, self._name, self._schema), pyarrow.BufferOutputStream()
         if self._schema is not None:
             rows = _with_schema(rows, self._schema, self._name)

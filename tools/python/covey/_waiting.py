@@ -4,7 +4,6 @@ import concurrent.futures
 import contextlib
 import itertools
 import math
-import queue
 import time
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any, TypeVar
@@ -116,16 +115,9 @@ def wait(futures: Iterable[Waitable], count: int = 1, timeout: float | None = No
 
 def all_results(futures: list[Future[T]], timeout: float | None = None) -> list[T]:
     """Raises the first failure as soon as it happens, and lets it stand for the others."""
-    deadline = None if timeout is None else time.monotonic() + timeout
-    finished: queue.SimpleQueue[Any] = queue.SimpleQueue()
-    for each in futures:
-        each.add_done_callback(finished.put)
+    later: Iterator[Any] = concurrent.futures.as_completed(futures, timeout)
     with cancelled_by_interrupt(futures):
-        for _ in futures:
-            try:
-                done = finished.get(timeout=None if deadline is None else max(deadline - time.monotonic(), 0))
-            except queue.Empty:
-                raise concurrent.futures.TimeoutError from None
+        for done in itertools.chain(filter(Future.done, futures), later):  # which has those that are done already in any order
             if (ended := done._call.result()) is not None and ended[0] != RETURNED:
                 break
         else:

@@ -8,7 +8,7 @@ from collections.abc import Hashable, Mapping
 from typing import Any
 
 import dask
-from dask._task_spec import GraphNode, convert_legacy_graph
+from dask._task_spec import GraphNode, convert_legacy_graph, cull
 from dask.core import flatten
 from dask.local import nested_get
 from dask.order import order
@@ -30,17 +30,6 @@ def _run(nodes: list[tuple[Hashable, Any]], keys: list[Hashable], *values: Any) 
     for key, node in nodes:
         known = {key: node(known)}
     return known.popitem()[1]
-
-
-def _needed(graph: Mapping[Any, Any], wanted: set[Hashable]) -> dict[Hashable, Any]:
-    """Raises KeyError for a key that the graph lacks."""
-    nodes: dict[Hashable, Any] = {}
-    keys = list(wanted)
-    while keys:
-        if (key := keys.pop()) not in nodes:
-            nodes[key] = graph[key]
-            keys += nodes[key].dependencies
-    return nodes
 
 
 def _chains(graph: Mapping[Any, Any], wanted: set[Hashable]) -> list[list[Hashable]]:
@@ -85,11 +74,11 @@ def get(graph: Any, keys: Any, **options: Any) -> Any:
     """
     wanted = set(flatten(keys)) if isinstance(keys, list) else {keys}
     nodes = convert_legacy_graph(dict(graph if isinstance(graph, Mapping) else graph.__dask_graph__()))
-    whole, own = _dask_stores.split(_needed(nodes, wanted))
+    whole, own = _dask_stores.split(cull(nodes, wanted))
     inputs_of_own = {each for key in own for each in whole[key].dependencies}.difference(own)
     values = {key: value for key in inputs_of_own if not isinstance(value := _dask_stores.value_of(whole[key], whole), GraphNode)}
     fetched = (wanted | inputs_of_own).difference(own, values)
-    nodes = _needed(whole, fetched)
+    nodes = cull(whole, fetched)
     session = _session.kept()
     _dask_executor.refuse_shuffle_on_disks(nodes, session)
     given = {name: value for name, value in options.items() if name in FOR_FUNCTIONS and name != "returns"}

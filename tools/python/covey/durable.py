@@ -65,15 +65,6 @@ def _owner_here() -> str:
     return f"the app {next(iter(running_apps))}" if running_apps else ""
 
 
-@contextlib.contextmanager
-def _keyed(key: bytes) -> Iterator[None]:
-    outer = _key.set(key.decode(errors="surrogateescape"))
-    try:
-        yield
-    finally:
-        _key.reset(outer)
-
-
 def _recorded(step: str, value: object) -> bytes:
     result = dump_stored(value, f"the result of the step {step!r}")
     load_stored(result)  # or every later run would fail here
@@ -181,15 +172,9 @@ class Workflow:
         """
         operation, captured = self._start(name, function, args, kwargs)
         if (message := operation.next())[0] == b"ask":
-            try:
-                with _keyed(message[2]):
-                    result = _recorded(name, function(*args, **kwargs))
+            with self._attempt(operation, message, name, function, captured, BaseException):
+                result = _recorded(name, function(*args, **kwargs))
                 commit_before_record()
-            except BaseException as error:
-                self._fail(operation, message[1], name, error)
-                raise
-            finally:
-                self._note_run(function, captured)
             self._sidecar.send(message[1], "answer", result)
             message = operation.next()
         value: R = _result_of(name, message)
@@ -202,15 +187,9 @@ class Workflow:
         operation, captured = self._start(name, function, args, kwargs)
         try:
             if (message := await asyncio.to_thread(operation.next))[0] == b"ask":
-                try:
-                    with _keyed(message[2]):
-                        result = _recorded(name, await function(*args, **kwargs))
+                with self._attempt(operation, message, name, function, captured, Exception):
+                    result = _recorded(name, await function(*args, **kwargs))
                     await asyncio.to_thread(commit_before_record)
-                except Exception as error:
-                    self._fail(operation, message[1], name, error)
-                    raise
-                finally:
-                    self._note_run(function, captured)
                 self._sidecar.send(message[1], "answer", result)
                 message = await asyncio.to_thread(operation.next)
         except BaseException:
@@ -230,9 +209,21 @@ class Workflow:
         fields = _text("a step's name", name), name_of(function), digest, as_names(captured)
         return self._sidecar.start("workflow.step", self._handle, *fields), captured
 
-    def _note_run(self, function: object, captured: dict[Any, str]) -> None:
-        if self._captures:
-            self._captures.note_run(function, captured)
+    @contextlib.contextmanager
+    def _attempt(
+        self, operation: Operation, question: list[bytes], step: str, function: object, captured: dict[Any, str], reported: type[BaseException]
+    ) -> Iterator[None]:
+        """Encloses the run of a step's function."""
+        outer = _key.set(question[2].decode(errors="surrogateescape"))
+        try:
+            yield
+        except reported as error:
+            self._fail(operation, question[1], step, error)
+            raise
+        finally:
+            _key.reset(outer)
+            if self._captures:
+                self._captures.note_run(function, captured)
 
     def _fail(self, operation: Operation, question: bytes, step: str, error: BaseException) -> None:
         """An interruption is no failure of the step."""
