@@ -102,13 +102,15 @@ void add_group(peerd::command_line& line, const char* heading, std::initializer_
     for (const std::vector<CLI::App*> all = commands(); next < all.size(); ++next) all[next]->group(heading);
 }
 
-/// Declaring all commands takes longer than many of them run. Those that scripts poll need no other's declarations.
+/// Declaring all commands takes longer than many of them run. Those that scripts repeat need no other's declarations.
 void add_commands(peerd::command_line& line, std::string_view first_argument) {
     using namespace peerd;
     if (first_argument == "control") return add_control(line);  // for the Python package, so --help does not list it
-    const std::pair<std::string_view, command_adder*> polled[] = {{"ps", add_ps},          {"logs", add_jobs},   {"app", add_apps},
-                                                                  {"volume", add_volumes}, {"state", add_state}, {"members", add_members}};
-    for (const auto& [name, add] : polled) {
+    if (first_argument == "--version") return;
+    const std::pair<std::string_view, command_adder*> repeated[] = {
+        {"run", add_run},   {"submit", add_submit}, {"wait", add_submit},    {"ps", add_ps},       {"logs", add_jobs},
+        {"stop", add_jobs}, {"app", add_apps},      {"volume", add_volumes}, {"state", add_state}, {"members", add_members}};
+    for (const auto& [name, add] : repeated) {
         if (name == first_argument) return add(line);
     }
     add_group(line, "Jobs", {add_run, add_submit, add_ps, add_jobs, add_exec, add_sandbox});

@@ -195,14 +195,14 @@ void refuse_option_of_others(const CLI::App& command) {
     const std::vector<std::string> words = command.remaining();
     const std::string name = words.empty() ? "" : words[0].substr(0, words[0].find('='));
     if (!name.starts_with("--") || name == "--") return;
-    const CLI::App* top = &command;
-    while (top->get_parent() != nullptr) top = top->get_parent();
+    command_line others;  // this command may be the only one that is declared
+    for (command_adder* const add : {add_submit, add_run, add_apps}) add(others);
     const std::map<std::string, const char*> reasons{{"run", "its one job runs from this terminal, until it or this command ends"},
                                                      {"submit", "its job runs on the daemons, once and to its end"},
                                                      {"add", "a schedule starts its jobs by the clock, without a client"},
                                                      {"deploy", "an app's replicas are started, replaced and ended as its requests need"}};
     for (const char* const other : {"submit", "run", "deploy"}) {
-        if (top->get_subcommand(other)->get_option_no_throw(name) != nullptr && reasons.contains(command.get_name()))
+        if (others.app.get_subcommand(other)->get_option_no_throw(name) != nullptr && reasons.contains(command.get_name()))
             throw start_failure{name + " is an option of `peerd " + other + "`, and not of this command: " + reasons.at(command.get_name()),
                                 misused};
     }
