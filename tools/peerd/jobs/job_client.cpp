@@ -62,7 +62,8 @@ public:
 
     job_record wait(const std::function<bool(const job_record*)>& is_enough) {
         std::chrono::milliseconds answered = steady_ms();
-        for (std::chrono::milliseconds pause = 10ms;; pause = std::min<std::chrono::milliseconds>(pause + 10ms, 250ms)) {
+        // A pause is about a quarter of the time before it, so the end of a short job is seen soon.
+        for (std::chrono::milliseconds pause = 4ms;; pause = std::clamp(pause * 5 / 4, 4ms, 250ms)) {
             if (m_log != nullptr && m_log->is_given_up()) throw std::runtime_error("job " + m_id + " has not ended");
             std::optional<job_record> job;
             try {
