@@ -78,8 +78,10 @@ class Trial:
 
     @staticmethod
     def deploy():
+        receipts = os.path.abspath("receipts")  # it grows, so sending it could be refused
+        Path("build").write_text(os.urandom(8).hex())  # a rollback needs two builds that differ
         peerd("deploy", "--name", "app", "--min", "1", "--cpus", "1", "--health", "none", "--ready-limit", "4m", "--volume", "v=v",
-              "--commit-every", "1", PYTHON, WRITERS, "write", "v", os.path.abspath("receipts"))
+              "--commit-every", "1", "--files", "build", "--exclude", receipts, PYTHON, WRITERS, "write", "v", receipts)
 
     def kill_host(self):
         [replica] = until(lambda: listing("app", "list")[0]["replicas"], lambda found: [each["state"] for each in found] == ["running"])
