@@ -1,5 +1,6 @@
 """An app with one replica has one writer at a time: handover.py CASE"""
 
+import contextlib
 import os
 import signal
 import subprocess
@@ -8,19 +9,22 @@ import threading
 import urllib.request
 from pathlib import Path
 
-from harness import PEERD, peerd, run_case, until
+from harness import PEERD, client, peerd, run_case, until
 from storage.disk import PYTHON
 from storage.manage import fetch, listing, put, start
 
 OPENER = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 # It opens its file only for a request. The argument is the build's name.
-SERVER = """import http.server, os, sys
+SERVER = """import http.server, os, sys, time
 assert sys.argv[1] != "broken"
 class Handler(http.server.BaseHTTPRequestHandler):
     def do_GET(self):
         if self.path == "/add":
             with open("v/rows", "a") as rows:
                 rows.write("x")
+        while self.path == "/hold":
+            open(sys.argv[2], "w").close()
+            time.sleep(1)
         self.send_response(200)
         self.end_headers()
         self.wfile.write(f"{sys.argv[1]} {os.path.getsize('v/rows') if os.path.exists('v/rows') else 0}".encode())
@@ -63,14 +67,14 @@ def writer():
         while not is_done.wait(0.05):
             counts.append(ask(url, "add")[1])
 
-    client = threading.Thread(target=add, daemon=True)
-    client.start()
+    adder = threading.Thread(target=add, daemon=True)
+    adder.start()
 
     def change(*command, build, code=0):
         count = len(counts)
-        until(lambda: len(counts) > count or not client.is_alive())
+        until(lambda: len(counts) > count or not adder.is_alive())
         peerd(*command, code=code)
-        assert ask(url)[0] == build and client.is_alive()
+        assert ask(url)[0] == build and adder.is_alive()
 
     change(*deployment("two"), build="two")
     change(*deployment("broken"), build="two", code=1)
@@ -82,7 +86,7 @@ def writer():
     workers[host].stop()
     change(*deployment("five", options=["--idle", "1"]), build="five")
     is_done.set()
-    client.join()
+    adder.join()
     for _ in range(2):
         until(replicas, lambda found: all(state != "running" for _, state in found), pause=0.02)
         counts.append(ask(url, "add")[1])
@@ -109,6 +113,31 @@ def cut_off(builds=("one", "two")):
     peerd("volume", "kept", kept["id"], "kept")
     assert Path("kept/rows").read_text() == "x" * len(builds)
     until(lambda: subprocess.getoutput(f"'{PEERD}' app list"), lambda text: "peerd volume kept " + kept["id"] in text)
+
+
+def given_up_replica():
+    """A commit does not succeed while a replica that was given up still runs, with writes that no version can get."""
+    start("a", "--no-jobs")
+    workers = {name: start(name, "--worker", lease="5") for name in "bc"}
+    put("v", {"rows": b""})
+    peerd(*deployment("one", os.path.abspath("held"), options=["--min", "1", "--cpus", "1", "--drain-timeout", "4m"]))
+    url = url_of_app()
+    ask(url, "add")
+    [(host, _)] = until(replicas, lambda found: [state for _, state in found] == ["running"])
+
+    def hold():
+        with contextlib.suppress(OSError):
+            ask(url, "hold")
+
+    threading.Thread(target=hold, daemon=True).start()
+    until(Path("held").exists)
+    workers[host].child.send_signal(signal.SIGSTOP)
+    [other] = [each for name, each in workers.items() if name != host]
+    until(lambda: "job app:web" in other.output())
+    workers[host].child.send_signal(signal.SIGCONT)
+    causes = [each.cause for each in client().commit("app.commit", "web", 3600).losses]
+    assert any("volume v" in each for each in causes), causes
+    assert fetch("v")["rows"] == b""
 
 
 def lost_batch(returns="stalled"):

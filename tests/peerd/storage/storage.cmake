@@ -14,7 +14,7 @@ set(volume_cases versions builds sharing open_files busy_folders writers outputs
 covey_add_peerd_script(volumes storage/volumes.py test_manage ${volume_cases})
 covey_add_peerd_script(disk storage/disk.py test_manage directory s3)
 set(moments_cases programs programs_unprivileged mappings signals confined paused_ranks failures)
-set(handover_cases writer cut_off cut_off_at_first lost_batch lost_batch_of_killed_daemon)
+set(handover_cases writer cut_off cut_off_at_first given_up_replica lost_batch lost_batch_of_killed_daemon)
 set(space_cases too_large records output culprit image memory full_storage)
 set(reloads_cases in_place open_file)
 set(state_cases idle restore uploads retention killed together path stream pauses samples)

@@ -44,7 +44,7 @@ data_losses delete_app(observer& looking, const std::string& name, std::int64_t 
         if (may_write_volumes(mesh.app(name))) written.emplace(looking, name, mesh.app(name), max_age_ms);
     }
     if (!looking.call(covey::on(daemon), remove_app, name)) mesh.app(name);
-    return written ? written->await_last_commits(timeout_s, true) : data_losses();
+    return written ? written->await_last_commits(timeout_s, true, true) : data_losses();
 }
 
 }  // namespace peerd::client

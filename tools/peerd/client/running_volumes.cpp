@@ -5,6 +5,7 @@
 #include <peerd/jobs/volume_mounts.hpp>
 #include <peerd/launch/job_monitor.hpp>
 
+#include <algorithm>
 #include <thread>
 
 namespace peerd::client {
@@ -89,18 +90,26 @@ commit_outcome running_volumes::commit(volume_action then) {
     if (then == volume_action::refresh && has_requests()) then = volume_action::reload;
     order_all(volume_action::commit);  // on all daemons first, because each successor must find the writes of all
     if (then != volume_action::inspect) order_all(then);
-    m_outcome.losses = await_last_commits(std::chrono::duration<double>(order_timeout).count(), false);
+    m_outcome.losses = await_last_commits(std::chrono::duration<double>(order_timeout).count(), false, m_order.is_app);
     return m_outcome;
 }
 
-data_losses running_volumes::await_last_commits(double timeout_s, bool has_ended) {
+data_losses running_volumes::await_last_commits(double timeout_s, bool has_ended, bool commits_strays) {
     const std::function<bool()> is_late = timer_for(timeout_s);
     data_losses losses;
     std::map<daemon_id, std::string> open = m_hosts;
     for (const auto& [id, daemon] : daemons_by_id(m_looking)) {
         try {
             volume_answer answer = ask(daemon, volume_action::inspect);
+            std::string failure;
+            if (commits_strays && answer.running != 0 && !m_hosts.contains(id)) {
+                open[id] = daemon.name();
+                answer = ask(daemon, volume_action::commit);
+                failure = answer.failure;
+            }
             for (; answer.ending != 0 && !is_late(); answer = ask(daemon, volume_action::inspect)) std::this_thread::sleep_for(50ms);
+            if (!failure.empty() && !std::ranges::contains(answer.losses, failure, &data_loss::cause))
+                losses.push_back({loss_kind::failed_commit, failure, 0, random_id()});
             losses.insert(losses.end(), answer.losses.begin(), answer.losses.end());
             if (answer.ending == 0 && (answer.running == 0 || !has_ended)) open.erase(id);
         } catch (const std::exception&) {

@@ -26,7 +26,8 @@ public:
     /// `update` is for jobs too. It throws failure_code::conflict if a process writes a file that would change.
     commit_outcome commit(volume_action then = volume_action::inspect);
     /// Waits for the processes that are ending. `has_ended`: others should not exist, and count as unconfirmed.
-    data_losses await_last_commits(double timeout_s, bool has_ended);
+    /// `commits_strays`: a replica on another daemon than those of the records must commit too. It may have been cut off and given up.
+    data_losses await_last_commits(double timeout_s, bool has_ended, bool commits_strays = false);
 
 private:
     volume_answer ask(const covey::member& daemon, volume_action action);
