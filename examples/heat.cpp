@@ -27,7 +27,8 @@ using owners = std::map<std::size_t, std::size_t>;
 tile initial(std::size_t width, std::size_t top, std::size_t left, std::size_t side) {
     tile cells((side + 2) * (side + 2));
     for (std::size_t i = 0; i < side * side; ++i) {
-        const double x = double(left + i % side) / double(width) - 0.5, y = double(top + i / side) / double(width) - 0.5;
+        const std::size_t row = top + i / side, column = left + i % side;
+        const double x = double(column) / double(width) - 0.5, y = double(row) / double(width) - 0.5;
         const bool is_hot = std::abs(std::hypot(x, y) - 0.35) < 0.05 || (std::abs(x) < 0.15 && std::abs(y) < 0.06);
         cells[(i / side + 1) * (side + 2) + i % side + 1] = is_hot ? 1 : 0;
     }
@@ -119,7 +120,8 @@ covey::task<int> run(covey::peer& self) {
     p.kills = std::erase(args, "--kill") != 0;
     std::size_t* const numbers[] = {&p.side, &p.steps, &p.steps_per_commit};
     for (std::size_t i = 0; i < args.size(); ++i) {
-        if (i < 3 && (*numbers[i] = std::strtoul(args[i].c_str(), nullptr, 10)) != 0 && p.side <= 4096) continue;
+        if (i < 3) *numbers[i] = std::strtoul(args[i].c_str(), nullptr, 10);
+        if (i < 3 && *numbers[i] != 0 && p.side <= 4096) continue;
         std::puts("usage: heat [TILE_SIDE [STEPS [STEPS_PER_COMMIT]]] [--kill] [--durable]\nA tile has at most 4096 cells on a side.");
         co_return args[i] == "--help" ? 0 : 2;
     }

@@ -20,7 +20,7 @@ COVEY_INLINE std::optional<team_commit> commit_ledger::add(std::uint32_t rank, t
                                                     " differ in their types or in their calls; all ranks must make the same commits"}));
         }
     }
-    m_open.try_emplace(rank, std::move(contribution));
+    if (!m_open.contains(rank)) m_open[rank] = std::move(contribution);
     check_none_has_returned();
     if (m_open.size() < m_ranks) return std::nullopt;
     return merge();
