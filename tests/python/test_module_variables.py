@@ -156,6 +156,15 @@ def test_an_import_registers_once_whatever_the_worker_has_imported_before(order)
     """)
 
 
+def test_an_import_finds_what_an_earlier_one_has_added():
+    write("options.py", "import config\nconfig.SIZES['rows'] = 2")
+    write("reader.py", "import config, options\nROWS = config.SIZES['rows']")
+    check("""
+        import reader
+        assert [call(config.scale, 1), call(lambda: bool(__import__("options"))), call(lambda: reader.ROWS)] == [1, True, 2]
+    """)
+
+
 def test_a_module_finds_the_values_from_the_time_of_its_import():
     for name in "in_script", "only_in_task":
         write(f"{name}.py", "from config import RATE")

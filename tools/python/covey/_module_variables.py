@@ -260,6 +260,8 @@ def _hiding(variable: Variable) -> Iterator[None]:
     try:
         yield
     finally:
+        if variable not in _applied:  # later imports need what this one has added
+            unchanged.update(copy_of(entries))
         contents, _applied[variable], namespace.known[name] = before
         refill(entries, contents)
         namespace.assign(name, own)
