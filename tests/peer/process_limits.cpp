@@ -40,7 +40,11 @@ struct cell {
     int value = 0;
 };
 
-std::size_t length(const std::string& text) { return text.size(); }
+std::atomic<int> lengths{0};
+std::size_t length(const std::string& text) {
+    ++lengths;
+    return text.size();
+}
 
 void check_refused(const outcome& result, errc code, const std::string& text) {
     CHECK_THAT(result.text, Catch::Contains(text));
@@ -109,13 +113,16 @@ task<object<std::size_t>> length_on(peer_id where, std::size_t bytes) {
 }
 task<void> fetch(object<std::size_t> value) { co_await value.get(); }
 
-TEST_CASE("lineage is kept for arguments up to the configured size", "[peer][limits][waits]") {
+TEST_CASE("lineage is kept for arguments up to the configured size, and a replica beyond it", "[peer][limits][waits]") {
     const limited large({"lineage_call_bytes_max=3MiB"});
     covey_test_call::group peers(2, large.config);
     const auto within = peers[0].run(length_on(peers.id(1), 2 << 20)), beyond = peers[0].run(length_on(peers.id(1), 4 << 20));
     peers[1].close();
+    lengths = 0;
+    CHECK(outcome_of(peers[0], fetch(beyond)).ended);
+    CHECK(lengths == 0);
     CHECK(outcome_of(peers[0], fetch(within)).ended);
-    CHECK(outcome_of(peers[0], fetch(beyond)).code == errc::object_lost);
+    CHECK(lengths == 1);
 }
 
 }  // namespace covey_test_process_limits

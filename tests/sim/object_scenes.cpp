@@ -186,12 +186,10 @@ TEST_CASE("results that follow from each other keep none of those before them, a
         CHECK(all.comes_to_have(1, 5));
         all.kill(1);
         const std::string end = all.run(last_or_why(last));
-        if (steps < static_cast<int>(detail::process_limits::lineage_steps_max.get())) {
-            CHECK(end == std::to_string(1u << steps));
-            CHECK(g_doubled == 2 * steps);
-        } else {
-            CHECK(end.find("object ") == 0);
-        }
+        // After the limit, a result gets a replica, and the next chain starts from that.
+        const int chain = static_cast<int>(detail::process_limits::lineage_steps_max.get()) + 1;
+        CHECK(end == std::to_string(steps < 64 ? std::uint64_t{1} << steps : 0));
+        CHECK(g_doubled == steps + steps % chain);
     }
 }
 

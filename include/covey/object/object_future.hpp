@@ -4,6 +4,7 @@
 #include <covey/object/detail/flow_graph.hpp>
 #include <covey/object/object.hpp>
 
+#include <concepts>
 #include <type_traits>
 #include <utility>
 
@@ -13,6 +14,11 @@ namespace detail {
 
 // Not a member of the template: nvcc crashes on a member coroutine whose signature does not depend on the template's parameters.
 inline task<void> discard_value(task<flow_value> waiting) { static_cast<void>(co_await std::move(waiting)); }
+
+template <class T>
+task<flow_value> store_value(T value) {
+    co_return co_await store_result(value);
+}
 
 }  // namespace detail
 
@@ -33,6 +39,11 @@ public:
 
     /// Creates an empty future. Awaiting it or passing it to a call throws errc::bad_argument.
     object_future() noexcept = default;
+    /// Creates a future for a value of this peer, with which a chain of calls can start. Throws errc::no_peer outside a peer's coroutine.
+    template <class Value>
+        requires(!std::is_void_v<T> && !std::same_as<std::remove_cvref_t<Value>, object_future> &&
+                 !std::same_as<std::remove_cvref_t<Value>, detail::flow_output> && std::convertible_to<Value, T>)
+    explicit object_future(Value&& value) : m_output(detail::start_flow_value(detail::store_value<T>(std::forward<Value>(value)))) {}
 
     /// Waits for the call, and returns a copy of its result. Recomputes a lost result. Throws what the call or one of its inputs threw.
     task<T> get() const { return read(detail::fetch_output(m_output)); }

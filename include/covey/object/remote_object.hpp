@@ -16,8 +16,8 @@ namespace covey {
 /// the same program.
 ///
 /// With `{.idempotent = true}` an object that is lost with its peer is made again when somebody reads it, as long as this peer is there: by the same
-/// function on another peer, with the same arguments, objects among them included. It must have the same size then. Not for arguments above 1 MiB, which
-/// are better put themselves, nor for streams. Throws as `remote` and `put` do. @{
+/// function on another peer, with the same arguments, objects among them included. It must have the same size then. With arguments above 1 MiB, and
+/// after 64 steps of a chain, the object gets a replica instead. A call that reads a stream has neither. Throws as `remote` and `put` do. @{
 template <class F, class... Args>
     requires detail::remote_callable<F>
 auto remote_object(call_options options, const F& f, Args&&... args) {
@@ -35,14 +35,14 @@ auto remote_object(call_options options, const F& f, Args&&... args) {
     } else if constexpr (!target::signature::reads_stream) {
         if (options.idempotent) {
             values kept(std::forward<Args>(args)...);
-            auto how = detail::call_recipe<putting, typename putting::handle::value_type, values>::of(putting(call::callable(f), false),
-                                                                                                      kept, options);
-            const putting run(call::callable(f), how != nullptr);
+            auto how = detail::call_recipe<putting, typename putting::handle::value_type, values>::of(
+                putting(call::callable(f), detail::result_safety::none), kept, options);
+            const putting run(call::callable(f), how != nullptr ? detail::result_safety::lineage : detail::result_safety::replica);
             const auto start = [&](auto&... each) { return detail::start_remote<detail::awaited_call>(options, run, std::move(each)...); };
             return detail::remember(std::apply(start, kept), std::move(how));
         }
     }
-    return remote(options, putting(call::callable(f), false), std::forward<Args>(args)...);
+    return remote(options, putting(call::callable(f), detail::result_safety::none), std::forward<Args>(args)...);
 }
 template <class F, class... Args>
     requires detail::remote_callable<F>

@@ -1,6 +1,7 @@
 // The typed part of a dataflow call: its arguments at the caller, and the wrapper that runs the function.
 #pragma once
 
+#include <covey/call/detail/changeable.hpp>
 #include <covey/call/detail/value_size.hpp>
 #include <covey/call/remote.hpp>
 #include <covey/object/detail/object_call.hpp>
@@ -81,6 +82,27 @@ void add_flow_argument(flow_builder& call, Arg&& argument) {
 
 // ---- the function
 
+/// The type through which a parameter gets its value.
+template <class Parameter>
+struct passed_as : std::type_identity<Parameter> {};
+template <class T>
+    requires(!wire::element_view<T> && (object_form<T>::is_encoded || object_form<T>::is_range) && !maybe_changeable<T>)
+struct passed_as<const T&> : std::type_identity<const shared_input<T>&> {};
+
+/// The signature by which a function is invoked.
+template <class Function>
+struct sharing_signature;
+template <class R, class... Ps>
+struct sharing_signature<R(Ps...)> : signature<R, typename passed_as<Ps>::type...> {
+    /// A bit for each of the first 64 parameters that is a shared_input.
+    static constexpr std::uint64_t shared = [] {
+        std::uint64_t bits = 0;
+        [[maybe_unused]] std::uint64_t next = 1;
+        ((bits |= std::is_same_v<Ps, typename passed_as<Ps>::type> ? 0 : next, next <<= std::is_same_v<Ps, context&> ? 0 : 1), ...);
+        return bits;
+    }();
+};
+
 /// What becomes of a function's result.
 enum class flow_mode : std::uint8_t { returned, stored, split };
 
@@ -97,10 +119,11 @@ public:
 
 private:
     using result = typename Signature::result;
+    using sharing = sharing_signature<typename Signature::by_reference>;
 
     task<flow_reply> run(context* ctx, flow_reader inputs) const {
         flow_reply reply;
-        if (inputs.must_fetch()) reply.lost = co_await inputs.fetch();
+        if (inputs.must_fetch()) reply.lost = co_await inputs.fetch(sharing::shared);
         if (!reply.lost.empty()) co_return reply;
         if constexpr (std::is_void_v<result>) {
             co_await invoke(ctx, &inputs);
@@ -120,11 +143,11 @@ private:
     }
 
     task<result> invoke(context* ctx, flow_reader* inputs) const {
-        auto arguments = inputs->read_all(std::type_identity<typename Signature::values>());
+        auto arguments = inputs->read_all(std::type_identity<typename sharing::values>());
         if constexpr (Signature::is_coroutine) {
-            co_return co_await Signature::invoke(m_f, *ctx, arguments);
+            co_return co_await sharing::invoke(m_f, *ctx, arguments);
         } else {
-            co_return Signature::invoke(m_f, *ctx, arguments);
+            co_return sharing::invoke(m_f, *ctx, arguments);
         }
     }
 

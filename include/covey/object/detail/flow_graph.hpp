@@ -75,6 +75,9 @@ private:
     recycled_vector<std::shared_ptr<flow_demand>> m_inputs;  // one for each edge
 };
 
+/// Returns a result that no call produces. Starts `value` on the peer of the running coroutine. Throws errc::no_peer.
+flow_output start_flow_value(task<flow_value> value);
+
 /// Counts as waiting for the result, so that polling ends.
 bool has_finished(const flow_demand& demand) noexcept;
 void request_stop(flow_demand& demand) noexcept;

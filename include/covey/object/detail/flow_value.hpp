@@ -9,6 +9,7 @@
 #include <algorithm>
 #include <cstdint>
 #include <memory>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -59,6 +60,17 @@ struct flow_reply {
     std::vector<lost_input> lost{};
 };
 
+struct decoded_value;
+
+/// Stands for a `const T&` that the function cannot change, and that other calls may therefore share.
+template <class T>
+struct shared_input {
+    std::shared_ptr<const T> shared;
+    std::optional<T> own;
+
+    operator const T&() const noexcept { return own ? *own : *shared; }  // NOLINT(google-explicit-constructor): the function takes that
+};
+
 /// Turns values back into their types, in order.
 class flow_reader {
 public:
@@ -66,7 +78,8 @@ public:
 
     bool must_fetch() const noexcept { return has_objects(m_values); }
     /// Fetches the objects among the values, which then stay in memory as long as this reader. Returns those that are lost.
-    task<std::vector<lost_input>> fetch();
+    /// `shared` has a bit for each parameter that is read as a shared_input; their objects are not fetched if this peer has their values.
+    task<std::vector<lost_input>> fetch(std::uint64_t shared = 0);
 
     template <class... Ts>
     std::tuple<Ts...> read_all(std::type_identity<std::tuple<Ts...>>) {
@@ -94,7 +107,20 @@ public:
         return read(std::type_identity<owner>());
     }
 
+    template <class T>
+    shared_input<T> read(std::type_identity<shared_input<T>>) {
+        if (m_next >= m_decoded.size() || m_decoded[m_next] == nullptr) return {nullptr, read(std::type_identity<T>())};
+        const std::size_t at = m_next++;
+        // NOLINTNEXTLINE(modernize-make-shared): that would copy a value which cannot be moved
+        const auto decode = [&] { return std::shared_ptr<const void>(new T(copy_of_object<T>(at))); };
+        return {std::static_pointer_cast<const T>(decode_once(at, decode)), std::nullopt};
+    }
+
 private:
+    std::shared_ptr<const void> decode_once(std::size_t at, function_ref<std::shared_ptr<const void>()> decode) const;
+    /// Returns the position after a value, and after its elements if it is a list.
+    std::size_t end_of(std::size_t at) const;
+
     template <class Vector>
     Vector read_list(std::uint64_t count) {
         Vector all;
@@ -121,6 +147,7 @@ private:
 
     std::vector<flow_value> m_values;
     std::vector<std::shared_ptr<const content>> m_contents;
+    std::vector<std::shared_ptr<decoded_value>> m_decoded;
     std::size_t m_next = 0;
 };
 

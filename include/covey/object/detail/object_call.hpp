@@ -19,6 +19,9 @@ inline constexpr bool is_object = false;
 template <class T>
 inline constexpr bool is_object<object<T>> = true;
 
+/// How the result of remote_object outlasts its peer.
+enum class result_safety : std::uint8_t { none, lineage, replica };
+
 /// Runs a function with these parameters and puts its result. Travels as a lambda does.
 template <class F, bool TakesContext, class R, class... Ps>
 class putting {
@@ -27,7 +30,7 @@ public:
     using handle = typename unwrap_task<decltype(put(std::declval<value>()))>::type;
     static_assert(!is_object<value>, "covey: this function already returns an object: use remote()");
 
-    constexpr putting(const F& f, bool caller_can_repeat) noexcept : m_f(f), m_caller_can_repeat(caller_can_repeat) {}
+    constexpr putting(const F& f, result_safety safety) noexcept : m_f(f), m_safety(safety) {}
 
     task<handle> operator()(context& ctx, Ps... arguments) const {
         handle made;
@@ -41,7 +44,8 @@ public:
             value result = call(ctx, static_cast<Ps&&>(arguments)...);
             made = co_await keep(result);
         }
-        if (m_caller_can_repeat && ctx.caller() != ctx.self()) let_remember(*made.state(), ctx.caller());
+        if (m_safety == result_safety::lineage && ctx.caller() != ctx.self()) let_remember(*made.state(), ctx.caller());
+        if (m_safety == result_safety::replica && ctx.caller() != ctx.self()) co_await replicate_if_possible(made.state());
         co_return made;
     }
 
@@ -56,7 +60,7 @@ private:
     }
 
     [[no_unique_address]] F m_f;
-    bool m_caller_can_repeat;
+    result_safety m_safety;
 };
 
 template <class F, class Function>

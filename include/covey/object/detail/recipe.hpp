@@ -56,6 +56,8 @@ private:
 
 /// Whoever has called for an object can make it again, and answers for it when this peer has gone.
 void let_remember(object_state& made, peer_id who);
+/// For an object that has no lineage. If no peer can store a replica now, the repair of replicas makes up for it.
+task<void> replicate_if_possible(std::shared_ptr<object_state> made);
 /// This peer can make it again.
 void remember(const object_state& made, std::shared_ptr<const recipe> how);
 

@@ -8,6 +8,7 @@
 #include <covey/core/hash.hpp>
 #include <covey/object/detail/flow_graph.hpp>
 #include <covey/object/detail/flow_promise.hpp>
+#include <covey/object/impl/flow_checkpoint.hpp>
 #include <covey/object/impl/flow_parts.hpp>
 #include <covey/task/when_all.hpp>
 #include <covey/util/assert.hpp>
@@ -29,8 +30,8 @@ inline void recompute(flow_demand* producer, const flow_run* run, const lost_inp
     // In this order, because another reader's rerun may be what has made the results final.
     if (!producer->lineage->can_rerun() && producer->current().get() == run)
         throw error(errc::object_lost, lost.why +
-                                           "; it is not recomputed, because its call allows no retry, has changed an actor or a queue "
-                                           "without being `idempotent`, or exceeded the lineage limit");
+                                           "; it is not recomputed, because its call allows no retry, or has changed an actor or a queue "
+                                           "without being `idempotent`");
     producer->start_rerun(run, reader);
 }
 
@@ -233,15 +234,19 @@ inline std::shared_ptr<flow_demand> flow_lineage::adopt_first_run(std::shared_pt
     return first;
 }
 
-inline bool flow_lineage::retain_call() noexcept {
+inline bool flow_lineage::is_repeatable() const noexcept {
     if (m_call == nullptr || m_call->has_had_effect.load()) return false;
     const call_options& options = m_call->options;
-    if (options.at_most_once || (options.retries_of(true) == 0 && !options.idempotent)) return false;
+    return !options.at_most_once && (options.retries_of(true) != 0 || options.idempotent);
+}
+
+inline bool flow_lineage::retain_call(bool at_any_size) noexcept {
+    if (!is_repeatable()) return false;
     if (m_retained != 0) return true;
     std::size_t bytes = sizeof(flow_lineage) + sizeof(flow_call) + sizeof(flow_demand) + m_extra_bytes;
     bytes += m_call->edges.size() * sizeof(flow_value);
     for (const flow_value& each : m_call->arguments) bytes += sizeof each + each.bytes.size();
-    if (retained_by_process.load(std::memory_order_relaxed) + bytes > process_limits::lineage_bytes_max.get()) return false;
+    if (!at_any_size && retained_by_process.load(std::memory_order_relaxed) + bytes > process_limits::lineage_bytes_max.get()) return false;
     retained_by_process.fetch_add(m_retained = bytes, std::memory_order_relaxed);
     return true;
 }
@@ -277,7 +282,40 @@ inline void flow_lineage::on_success(const std::shared_ptr<flow_run>& run) {
     const bool is_retained = has_objects(run->results) && retain_call();
     if (m_retained != 0 && !m_call->options.idempotent) run->digest = digest_of(run->results);
     if (is_retained) return;
+    m_depth = 0;
     m_final = run;
+    inputs.swap(m_inputs);
+    call.swap(m_call);
+}
+
+inline bool flow_lineage::needs_checkpoint(const flow_run& run) {
+    if (!has_objects(run.results)) return false;
+    const std::lock_guard lock(m_mutex);
+    if (!is_repeatable()) return false;
+    unsigned depth = 0;
+    for (const std::shared_ptr<flow_lineage>& each : m_inputs) depth = std::max(depth, each->m_depth.load());
+    m_depth = depth + 1;
+    return depth + 1 >= max_depth || !retain_call();
+}
+
+inline task<void> flow_lineage::checkpoint(std::shared_ptr<flow_run> run) {
+    auto copy = make_recycled<flow_run>();
+    try {
+        copy->results = co_await make_checkpoint(run->results);
+    } catch (const std::exception&) {
+        copy = nullptr;  // the next call of the chain tries again
+    }
+    recycled_vector<std::shared_ptr<flow_lineage>> inputs;  // both are destroyed without the mutex
+    std::shared_ptr<const flow_call> call;
+    const std::lock_guard lock(m_mutex);
+    const bool is_compared = m_final != nullptr ? m_final->digest != 0 : !m_call->options.idempotent;
+    if (is_compared) run->digest = digest_of(run->results);
+    if (m_final != nullptr) co_return;  // a rerun was faster
+    if (copy == nullptr) co_return void(retain_call(true));
+    copy->digest = run->digest;
+    m_final = std::move(copy);
+    m_has_checkpoint = true;
+    m_depth = 0;
     inputs.swap(m_inputs);
     call.swap(m_call);
 }
@@ -346,9 +384,11 @@ inline task<std::vector<flow_value>> as_only_result(task<flow_value> value) {
     co_return results;
 }
 
-COVEY_INLINE void flow_builder::add(task<flow_value> value) {
-    add(flow_output{make_recycled<flow_lineage>(nullptr, flow_demands())->start_first_run(as_only_result(std::move(value))), 0});
+COVEY_INLINE flow_output start_flow_value(task<flow_value> value) {
+    return {make_recycled<flow_lineage>(nullptr, flow_demands())->start_first_run(as_only_result(std::move(value))), 0};
 }
+
+COVEY_INLINE void flow_builder::add(task<flow_value> value) { add(start_flow_value(std::move(value))); }
 
 COVEY_INLINE std::shared_ptr<flow_demand> flow_builder::spawn() && {
     const task_context& caller = running_context() != nullptr ? *running_context() : empty_context;

@@ -95,9 +95,13 @@ public:
     }
     /// Decides what to keep. Called before a run is marked as finished.
     void on_success(const std::shared_ptr<flow_run>& run);
+    /// Returns true if the run has succeeded with results whose lineage is too long or too large. `checkpoint` then replaces `on_success`.
+    bool needs_checkpoint(const flow_run& run);
+    /// Keeps a copy of the results in place of the lineage, or the lineage if that fails.
+    task<void> checkpoint(std::shared_ptr<flow_run> run);
     bool can_rerun() const {
         const std::lock_guard lock(m_mutex);
-        return m_call != nullptr;
+        return m_call != nullptr || m_has_checkpoint;
     }
     /// Precondition: a run has succeeded.
     task<std::vector<flow_value>> rerun();
@@ -120,8 +124,13 @@ private:
 
     /// Returns the existing demand, or starts a rerun.
     std::shared_ptr<flow_demand> demand(const task_context& reader);
-    bool retain_call() noexcept;
+    bool is_repeatable() const noexcept;
+    bool retain_call(bool at_any_size = false) noexcept;
 
+    /// A kill costs at most so many steps of a chain.
+    static constexpr unsigned max_depth = 256;
+
+    std::atomic<unsigned> m_depth{0};  // of the longest chain of retained calls that ends with this one
     std::atomic<std::uint64_t> m_read_digest{0};
     mutable std::mutex m_mutex;
     std::shared_ptr<const flow_call> m_call;
@@ -130,6 +139,7 @@ private:
     std::weak_ptr<flow_demand> m_demand;
     std::size_t m_retained = 0;
     std::size_t m_extra_bytes = 0;
+    bool m_has_checkpoint = false;  // m_final has a copy of the results
 };
 
 class flow_demand {
@@ -179,7 +189,11 @@ private:
     static task<void> execute(std::shared_ptr<flow_lineage> of, std::shared_ptr<flow_run> run, task<std::vector<flow_value>> work) {
         try {
             run->results = co_await std::move(work);
-            of->on_success(run);
+            if (of->needs_checkpoint(*run)) {
+                co_await of->checkpoint(run);
+            } else {
+                of->on_success(run);
+            }
         } catch (...) {
             run->failure = std::current_exception();
             if (run->ticket != nullptr) run->ticket->finish(std::nullopt);

@@ -2,6 +2,7 @@
 
 #include <covey/object/detail/flow_value.hpp>
 #include <covey/object/detail/spill.hpp>
+#include <covey/object/impl/decoded_values.hpp>
 #include <covey/object/wait.hpp>
 #include <covey/task/when_all.hpp>
 
@@ -44,18 +45,45 @@ COVEY_INLINE task<std::vector<lost_input>> flow_reader::fetch_some(std::vector<s
     co_return lost;
 }
 
-COVEY_INLINE task<std::vector<lost_input>> flow_reader::fetch() {
+COVEY_INLINE std::size_t flow_reader::end_of(std::size_t at) const {
+    for (std::uint64_t left = 1; left != 0 && at < m_values.size(); --left, ++at) {
+        if (m_values[at].is == flow_value::kind::list) left += wire::decode<std::uint64_t>(as_bytes_view(m_values[at].bytes));
+    }
+    return at;
+}
+
+COVEY_INLINE std::shared_ptr<const void> flow_reader::decode_once(std::size_t at,
+                                                                  function_ref<std::shared_ptr<const void>()> decode) const {
+    decoded_value& slot = *m_decoded[at];
+    // A kept value must not keep other objects alive.
+    if (m_contents[at] != nullptr && !m_contents[at]->inner.empty()) return decode();
+    const std::lock_guard lock(slot.mutex);
+    if (slot.value == nullptr) slot.value = decode();
+    slot.is_set = true;
+    return slot.value;
+}
+
+COVEY_INLINE task<std::vector<lost_input>> flow_reader::fetch(std::uint64_t shared) {
+    call_service& calls = calls_of(co_await get_context());
+    if (shared != 0) m_decoded.resize(m_values.size());
+    m_contents.resize(m_values.size());
     std::vector<std::vector<std::size_t>> lanes;
-    for (std::size_t at = 0, count = 0; at < m_values.size(); ++at) {
+    for (std::size_t at = 0, count = 0, next_parameter = 0; at < m_values.size(); ++at) {
+        const bool is_shared = at == next_parameter && shared % 2 != 0;
+        if (at == next_parameter) {
+            next_parameter = end_of(at);
+            shared /= 2;
+        }
         if (m_values[at].is != flow_value::kind::object) continue;
         if (m_values[at].objects.size() != 1 || m_values[at].objects.front().state == nullptr)
             throw error(errc::bad_message, "a dataflow value lacks its object");
+        if (is_shared) m_decoded[at] = calls.part<decoded_values>().slot_for(m_values[at].objects.front().state);
+        if (is_shared && m_decoded[at] != nullptr && m_decoded[at]->is_set) continue;
         if (count < objects_at_once) lanes.emplace_back();
         lanes[count++ % objects_at_once].push_back(at);
     }
     std::vector<lost_input> lost;
     if (lanes.empty()) co_return lost;
-    m_contents.resize(m_values.size());
     std::vector<task<std::vector<lost_input>>> fetches;
     fetches.reserve(lanes.size());
     for (std::vector<std::size_t>& lane : lanes) fetches.push_back(fetch_some(std::move(lane)));

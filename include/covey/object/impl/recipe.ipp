@@ -41,6 +41,13 @@ COVEY_INLINE std::shared_ptr<const void> recipe::revive(const task_context& here
 }
 
 COVEY_INLINE void let_remember(object_state& made, peer_id who) { made.let_remember(who); }
+COVEY_INLINE task<void> replicate_if_possible(std::shared_ptr<object_state> made) {
+    try {
+        co_await replicate(std::move(made), 1, false);
+    } catch (const error& e) {
+        if (e.code() != errc::unreachable) throw;
+    }
+}
 COVEY_INLINE void remember(const object_state& made, std::shared_ptr<const recipe> how) { made.home()->remember(made, std::move(how)); }
 
 }  // namespace covey::detail
