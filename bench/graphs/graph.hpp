@@ -24,13 +24,15 @@ struct graph {
     shape form;
     unsigned width;
 
+    /// The inputs repeat after so many steps.
+    unsigned stages() const { return std::max<unsigned>(1, static_cast<unsigned>(std::countr_zero(width))); }
+
     /// Returns the columns that a task reads, in ascending order.
     std::vector<unsigned> inputs(unsigned step, unsigned column) const {
-        const unsigned stages = std::max<unsigned>(1, static_cast<unsigned>(std::countr_zero(width)));
         std::vector<unsigned> all;
         for (unsigned other = 0; step != 0 && other < width; ++other) {
             const bool is_neighbour = other + 1 >= column && other <= column + 1;
-            const bool is_partner = other == column || other == (column ^ 1U << step % stages);
+            const bool is_partner = other == column || other == (column ^ 1U << step % stages());
             if (form == shape::all_to_all || (form == shape::stencil ? is_neighbour : is_partner)) all.push_back(other);
         }
         return all;
@@ -66,10 +68,11 @@ inline std::uint64_t compute_from(const std::vector<unsigned>& inputs, unsigned 
     return compute(column, nanoseconds, std::span(values).first(inputs.size()));
 }
 
-inline std::vector<std::uint64_t> run_serially(const graph& g, const edges& inputs) {
+inline std::vector<std::uint64_t> run_serially(const graph& g, const edges& inputs, unsigned steps) {
     std::vector<std::uint64_t> row(g.width), next(g.width);
-    for (unsigned step = 0; step < graph::steps; ++step) {
-        for (unsigned i = 0; i < g.width; ++i) next[i] = compute_from(inputs[step * g.width + i], i, 0, row.data());
+    for (unsigned step = 0; step < steps; ++step) {
+        const unsigned alike = step == 0 ? 0 : 1 + (step - 1) % g.stages();
+        for (unsigned i = 0; i < g.width; ++i) next[i] = compute_from(inputs[alike * g.width + i], i, 0, row.data());
         row.swap(next);
     }
     return row;
@@ -79,14 +82,14 @@ inline std::vector<std::uint64_t> run_serially(const graph& g, const edges& inpu
 /// granularity" of Slaughter et al., SC 2020. `run(graph, edges, nanoseconds)` returns the last row, and `agree` makes a time the same on
 /// all processes of the side.
 template <std::invocable<const graph&, const edges&, unsigned> Run, std::invocable<double> Agree>
-double shortest_task(const graph& g, Run run, Agree agree) {
+double shortest_task(const graph& g, Run run, Agree agree, unsigned steps = graph::steps) {
     const edges inputs = edges_of(g);
-    const std::vector<std::uint64_t> expected = run_serially(g, inputs);
+    const std::vector<std::uint64_t> expected = run_serially(g, inputs, steps);
     double last_efficiency = 0, last_time = 0;
     for (unsigned nanoseconds = 125;; nanoseconds *= 2) {
         samples times;
         for (int i = 0; i < 5; ++i) times.add(seconds([&] { require(run(g, inputs, nanoseconds) == expected, "the serial result"); }));
-        const double time = 1e6 * agree(times.median()) * graph::workers / (graph::steps * g.width), efficiency = 1e-3 * nanoseconds / time;
+        const double time = 1e6 * agree(times.median()) * graph::workers / (steps * g.width), efficiency = 1e-3 * nanoseconds / time;
         if (efficiency >= 0.5 || nanoseconds > 4'000'000)
             return last_time == 0 ? time : last_time + (time - last_time) * (0.5 - last_efficiency) / (efficiency - last_efficiency);
         last_efficiency = efficiency;
@@ -104,6 +107,7 @@ int print_shortest_tasks(Run run) {
 /// Each is one process of its side. @{
 int run_mpi_rank();
 int run_openmp();
+int run_recorded();
 /// @}
 
 }  // namespace bench

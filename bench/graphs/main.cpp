@@ -1,5 +1,6 @@
 // The shortest task that keeps two workers half busy, in dataflow graphs with the shapes of a stencil, an FFT and all-to-all: on two
-// processes against Open MPI, and on two threads against OpenMP's tasks. The sides take turns, and the time includes building the graph.
+// processes against Open MPI, and on two threads against OpenMP's tasks. The first are also run as recordings.
+// The sides take turns, and the time includes building the graph.
 //   bench_graphs [--repeat 3] [--csv FILE]
 #include "graph.hpp"
 
@@ -60,17 +61,22 @@ void compare_sides(const arguments& given, bool has_two_processes, report& out) 
     const char* const rival = has_two_processes ? "Open MPI" : "OpenMP";
     const bool has_rival = has_two_processes ? has_mpi : has_openmp;
     if (!has_rival) std::printf("Built without %s, so there is no baseline.\n", rival);
-    std::vector<samples> our_times(graphs.size()), their_times(graphs.size());
+    std::vector<samples> our_times(graphs.size()), their_times(graphs.size()), recorded_times(graphs.size());
     for (unsigned i = 0; i < given.number("--repeat", 3); ++i) {
         run_side(ours, our_times);
+        if (has_two_processes) run_side({self, "--side", "recorded"}, recorded_times);
         if (has_rival) run_side(theirs, their_times);
     }
     for (std::size_t i = 0; i < graphs.size(); ++i) {
         goal wanted = has_two_processes ? goal{goal::kind::at_most, 15} : goal{goal::kind::ratio_at_most, 1};
         if (graphs.at(i).form != shape::stencil) wanted = {};
         const std::string name = std::string(has_two_processes ? "2 processes, " : "2 threads, ") + graphs.at(i).name;
-        const figure& f = out.add(compare(name, 1, "us", our_times[i], their_times[i], rival, wanted));
-        std::printf("%-35s %6.1f us, %s %.1f us  %s %s\n", name.c_str(), f.ours, rival, f.peer, f.goal_text().c_str(), f.verdict());
+        const auto show = [&](const std::string& title, const samples& times, goal bound) {
+            const figure& f = out.add(compare(title, 1, "us", times, their_times[i], rival, bound));
+            std::printf("%-45s %6.2f us, %s %.2f us  %s %s\n", title.c_str(), f.ours, rival, f.peer, f.goal_text().c_str(), f.verdict());
+        };
+        show(name, our_times[i], wanted);
+        if (has_two_processes) show(name + ", recorded", recorded_times[i], {goal::kind::ratio_at_most, 2});
     }
     std::fflush(stdout);
 }
@@ -84,6 +90,7 @@ int main(int argc, char** argv) {
     const std::string side = given.text("--side", "");
     if (side == "mpi") return bench::run_mpi_rank();
     if (side == "openmp") return bench::run_openmp();
+    if (side == "recorded") return bench::run_recorded();
     if (!side.empty()) return bench::run_covey(side == "processes");
     bench::report out("graphs", given);
     for (const bool has_two_processes : {true, false}) bench::compare_sides(given, has_two_processes, out);

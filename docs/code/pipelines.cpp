@@ -1,12 +1,14 @@
-// The code of the pages on streaming methods, actor pools and compiled graphs.
+// The code of the pages on streaming methods, actor pools, compiled graphs and recordings.
 #include "expect.hpp"
 
 #include <covey/actor/pool.hpp>
 #include <covey/covey.hpp>
 #include <covey/flow.hpp>
 
+#include <cmath>
 #include <optional>
 #include <string>
+#include <vector>
 
 // [model]
 class model {
@@ -58,10 +60,27 @@ covey::task<void> graphs() {
     expect(y == 109 && dot.find("model::combine") != std::string::npos, "compiled graphs");
 }
 
+// [recording]
+double average(double left, double right) { return (left + right) / 2; }
+
+covey::task<std::vector<double>> diffuse(std::size_t width) {
+    covey::flow::recording graph;
+    std::vector<covey::flow::value<double>> cells(width, graph.constant(0.0));
+    cells.back() = graph.constant(1.0);
+    graph.repeat(1000, std::tie(cells), [&](auto /*iteration*/) {
+        const auto old = cells;
+        for (std::size_t i = 1; i + 1 < width; ++i) cells[i] = graph.call(covey::fn<average>, old[i - 1], old[i + 1]);
+    });
+    co_return co_await graph.run(cells);  // a straight line from 0 to 1
+}
+// [/recording]
+
 covey::task<void> all() {
     co_await streams();
     co_await pools();
     co_await graphs();
+    const std::vector<double> line = co_await diffuse(9);
+    expect(std::abs(line[2] - 0.25) < 1e-9, "recordings");
 }
 
 int main(int argc, char** argv) {
