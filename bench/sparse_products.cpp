@@ -2,6 +2,7 @@
 //   bench_sparse_products [--repeat 3] [--csv FILE]
 #include <support/report.hpp>
 
+#include <covey/core/random.hpp>
 #include <covey/covey.hpp>
 #include <covey/wire/eigen.hpp>
 

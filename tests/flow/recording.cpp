@@ -3,7 +3,9 @@
 
 #include <covey/flow/detail/owners.hpp>
 #include <covey/flow/detail/schedule.hpp>
+#include <covey/task/schedule.hpp>
 #include <covey/task/timeout.hpp>
+#include <covey/task/when_any.hpp>
 
 #include <call/support.hpp>
 #include <support/seeds.hpp>
@@ -127,6 +129,47 @@ TEST_CASE("a rank shares long calls among its threads, and a loop can be cancell
     CHECK(threads.size() > 1);
     CHECK(outcome_of(peers[0], timeout(count_in_columns(UINT64_MAX, {}), 50ms)).code == errc::timed_out);
     CHECK(peers[0].drain(covey_test_call::patience));
+}
+
+std::atomic<int> slow_iterations{0};
+
+long sleep_from_100000(long x, std::uint64_t i) {
+    if (i >= 100'000) {
+        ++slow_iterations;
+        std::this_thread::sleep_for(100ms);
+    }
+    return x;
+}
+
+task<void> await_slow_iteration() {
+    while (slow_iterations == 0) co_await schedule_after(1ms);
+}
+
+TEST_CASE("a loop whose iterations become slow can be cancelled after each", "[flow]") {
+    group peers(1, {}, 2);
+    flow::recording graph;
+    number x = graph.constant(1L);
+    graph.repeat(UINT64_MAX, std::tie(x), [&](counter i) { x = graph.call(fn<sleep_from_100000>, x, i); });
+    peers[0].run(when_any(graph.run(x), await_slow_iteration()));
+    CHECK(peers[0].drain(covey_test_call::patience));
+    CHECK(slow_iterations < 50);
+}
+
+TEST_CASE("a copy of a loop's state or counter ends with its iteration", "[flow]") {
+    flow::recording graph;
+    number x = graph.constant(1L), previous = x;
+    counter last;
+    graph.repeat(3, std::tie(x), [&](counter i) {
+        previous = x;
+        last = i;
+        x = graph.call(fn<add>, x, 1);
+    });
+    CHECK_THROWS_WITH(graph.call(fn<add>, x, previous), Contains("list its variable in the state"));
+    CHECK_THROWS_WITH(graph.run(last), Contains("list its variable in the state"));
+    previous = x;
+    graph.repeat(3, std::tie(x, previous), [&](counter) { previous = std::exchange(x, graph.call(fn<add>, x, 1)); });
+    group peers(2);
+    CHECK(peers[0].run(graph.run(previous, x)) == std::tuple(6L, 7L));
 }
 
 TEST_CASE("a function's exception ends a recording", "[flow]") {

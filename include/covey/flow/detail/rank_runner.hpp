@@ -110,6 +110,7 @@ private:
     /// The ranks must commit after the same iteration. So they compare their clocks now and then, and agree on how many come next.
     task<void> run_loop(const recorded_stage* stage, stage_runner* body) {
         constexpr std::int64_t time_per_commit_time = 20;
+        constexpr double max_count = 256;  // because the next iterations may be much slower than the last ones
         const duration interval = std::min<duration>(m_period / 8, std::chrono::milliseconds(100));
         const std::uint64_t& done = m_cells.counter(stage->counter);
         for (std::uint64_t count = 1; done < stage->max_iterations;) {
@@ -121,7 +122,7 @@ private:
             std::array<std::int64_t, 3> slowest{(now - begin).count(), (now - m_last_commit).count(), m_commit_time.count()};
             co_await m_group.all_reduce(slowest, maximum);
             const double factor = static_cast<double>(interval.count()) / static_cast<double>(slowest[0] + 1);
-            count = static_cast<std::uint64_t>(std::clamp(static_cast<double>(count) * std::min(factor, 4.0), 1.0, 1e12));
+            count = static_cast<std::uint64_t>(std::clamp(static_cast<double>(count) * std::min(factor, 4.0), 1.0, max_count));
             if (m_period == duration::zero() || slowest[1] >= std::max(m_period.count(), time_per_commit_time * slowest[2]))
                 co_await commit();
             co_await schedule();

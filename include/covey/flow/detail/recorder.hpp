@@ -20,6 +20,7 @@ namespace covey::flow::detail {
 struct value_handle {
     std::uint64_t recording = 0;  ///< 0: none
     value_id id = none;
+    std::uint32_t iteration = 0;  ///< The call of a loop's body that has got or made the handle, which ends with it. 0: none
 };
 
 class recorder {
@@ -36,7 +37,7 @@ public:
         if (m_has_failed) refuse("it has thrown in a loop; start a new one");
         if (handle.recording == 0) refuse("a value is empty; give it a start with `constant` or `call`");
         if (handle.recording != m_number) refuse("a value belongs to another recording");
-        if (m_is_expired[handle.id])
+        if (handle.iteration != 0 && handle.iteration != m_iteration)
             refuse("a value of one iteration is used in the next one or after the loop; list its variable in the state of `repeat`");
         return handle.id;
     }
@@ -56,7 +57,7 @@ public:
     value_handle add_call(recorded_call call, std::uint64_t type) {
         if (call.parts != 0 && call.part >= call.parts) refuse("the index of a part must be below the count");
         call.output = add_value({.type = type});
-        return {m_number, m_graph.stages.back().calls.emplace_back(std::move(call)).output};
+        return {m_number, m_graph.stages.back().calls.emplace_back(std::move(call)).output, m_iteration};
     }
 
     /// Records the body twice, and keeps the first. Returns the counter.
@@ -100,7 +101,6 @@ private:
         if (m_graph.values.size() == none) refuse("it has too many values; record one iteration with `repeat`");
         value.stage = static_cast<std::uint32_t>(m_graph.stages.size() - 1);
         m_graph.values.push_back(std::move(value));
-        m_is_expired.push_back(false);
         return static_cast<value_id>(m_graph.values.size() - 1);
     }
     value_id add_copy(value_id of) {
@@ -118,13 +118,14 @@ private:
     }
     void assign(const std::vector<value_id>& state, state_finder find_state) const {
         const std::vector<value_handle*> handles = handles_of(state, find_state);
-        for (std::size_t i = 0; i < state.size(); ++i) *handles[i] = {m_number, state[i]};
+        for (std::size_t i = 0; i < state.size(); ++i) *handles[i] = {m_number, state[i], m_iteration};
     }
 
     recorded_stage record_iteration(const std::vector<value_id>& state, state_finder find_state, body record) {
         const auto first_own = static_cast<value_id>(m_graph.values.size());
+        m_iteration = ++m_iterations;
         assign(state, find_state);
-        const value_handle* const stop = record({m_number, m_graph.stages.back().counter});
+        const value_handle* const stop = record({m_number, m_graph.stages.back().counter, m_iteration});
         std::vector<carried_value> carried;
         std::vector<bool> is_taken(m_graph.values.size() - first_own);
         for (const value_handle* each : handles_of(state, find_state)) {
@@ -140,7 +141,7 @@ private:
         recorded_stage& stage = m_graph.stages.back();
         recorded_stage made{std::exchange(stage.calls, {}), stage.counter, stop != nullptr ? check(*stop) : none, stage.max_iterations,
                             std::move(carried)};
-        for (const recorded_call& each : made.calls) m_is_expired[each.output] = true;
+        m_iteration = 0;
         return made;
     }
 
@@ -171,7 +172,8 @@ private:
 
     std::uint64_t m_number;
     recorded_graph m_graph;
-    std::vector<bool> m_is_expired;  // by value: a result of an iteration that has been recorded
+    std::uint32_t m_iterations = 0;  // that have been recorded
+    std::uint32_t m_iteration = 0;   // that is being recorded, from 1
     std::unordered_multimap<std::size_t, value_id> m_constants;
     bool m_has_failed = false;
 };

@@ -117,10 +117,12 @@ public:
 
     /// Takes the steps so many times. Returns true if the loop has stopped itself. Afterwards no message is pending.
     task<bool> run(std::uint64_t iterations) {
-        const scheduler& workers = *(co_await get_context()).scheduler;
+        const auto& context = co_await get_context();
+        const scheduler& workers = *context.scheduler;
         const bool has_threads = workers.concurrency() > 1;
         bool has_stopped = false;
         for (std::uint64_t i = 0; i < iterations && !has_stopped; ++i) {
+            if (context.stop.stop_requested()) throw stopped{};
             for (step& each : m_steps) {
                 if (each.what == planned_step::kind::send) {
                     for (; !each.sending.empty(); each.sending.pop_back()) co_await std::move(each.sending.back());

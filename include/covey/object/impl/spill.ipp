@@ -24,17 +24,23 @@
 
 namespace covey::detail {
 
-/// Four lanes, for a multiplication takes some cycles.
+/// Several lanes, because a multiplication takes some cycles.
 COVEY_INLINE std::uint64_t checksum_of(bytes_view bytes) noexcept {
-    std::array<std::uint64_t, 4> lanes{1, 2, 3, 4}, words{};
-    for (std::size_t i = 0; i < bytes.size(); i += sizeof words) {
-        if (bytes.size() - i >= sizeof words) {
-            std::memcpy(words.data(), bytes.data() + i, sizeof words);  // a constant size needs no call
-        } else {
-            words = {};
-            std::memcpy(words.data(), bytes.data() + i, bytes.size() - i);
+    std::array<std::uint64_t, 8> lanes{1, 2, 3, 4, 5, 6, 7, 8};
+    const auto add = [&lanes](const std::byte* block) {
+#pragma GCC unroll 8
+        for (std::size_t k = 0; k < lanes.size(); ++k) {
+            std::uint64_t word = 0;
+            std::memcpy(&word, block + k * sizeof word, sizeof word);
+            lanes[k] = std::rotl((lanes[k] ^ word) * 0x9e3779b97f4a7c15ull, 29);
         }
-        for (std::size_t k = 0; k < lanes.size(); ++k) lanes[k] = std::rotl((lanes[k] ^ words[k]) * 0x9e3779b97f4a7c15ull, 29);
+    };
+    std::size_t at = 0;
+    for (; bytes.size() - at >= sizeof lanes; at += sizeof lanes) add(bytes.data() + at);
+    if (at != bytes.size()) {
+        std::array<std::byte, sizeof lanes> tail{};
+        std::ranges::copy(bytes.subspan(at), tail.begin());
+        add(tail.data());
     }
     std::uint64_t sum = bytes.size();
     for (const std::uint64_t lane : lanes) sum = hash_combine(sum, lane);
