@@ -15,7 +15,8 @@ namespace {
 using matrix = Eigen::SparseMatrix<double, Eigen::RowMajor>;
 constexpr int products = 200;
 
-Eigen::VectorXd multiply(const matrix& a, const Eigen::VectorXd& x) { return a * x; }
+// Both sides run the same instructions, whose alignment alone changes the time.
+[[gnu::noinline]] Eigen::VectorXd multiply(const matrix& a, const Eigen::VectorXd& x) { return a * x; }
 
 matrix random_matrix(int rows, int per_row) {
     covey::random_source random(1);

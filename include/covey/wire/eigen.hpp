@@ -11,6 +11,7 @@
 #include <algorithm>
 #include <cstdint>
 #include <limits>
+#include <span>
 #include <utility>
 #include <vector>
 
@@ -31,6 +32,16 @@ struct eigen_layout {
         out.size(static_cast<std::size_t>(matrix.cols()));
         out.claim(count, sizeof(scalar));
         out.fixed(matrix.data(), count);
+    }
+
+    /// Writes the start of what `save` writes, and returns the rest. Such a value equals its decoded copy.
+    static bytes_view save_head(byte_buffer& head, const Dense& matrix)
+        requires bulk<scalar>
+    {
+        native_output out(head);
+        out.size(static_cast<std::size_t>(matrix.rows()));
+        out.size(static_cast<std::size_t>(matrix.cols()));
+        return std::as_bytes(std::span(matrix.data(), static_cast<std::size_t>(matrix.size())));
     }
 
     template <class In>

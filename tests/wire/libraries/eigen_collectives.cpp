@@ -1,6 +1,8 @@
 // Collectives on Eigen's matrices.
+#include <covey/object/spawn_object.hpp>
 #include <covey/wire/eigen.hpp>
 
+#include <call/support.hpp>
 #include <group/ranks.hpp>
 
 namespace eigen_collectives {
@@ -93,6 +95,25 @@ TEST_CASE("collectives take dense Eigen types, and refuse shapes that do not mat
             CHECK_THAT(each, Catch::Contains(causes.at(static_cast<std::size_t>(how))));
         }
     }
+}
+
+by_rows next_matrix(const by_rows& last) { return last.reverse() * 3 + by_rows::Ones(last.rows(), last.cols()); }
+
+/// Two steps on each peer in turn, so that a step reads either the value that was computed or its bytes.
+covey::task<by_rows> run_chain(by_rows first, std::array<covey::peer_id, 2> peers) {
+    covey::object_future<by_rows> last(std::move(first));
+    for (unsigned i = 0; i < 6; ++i) last = covey::spawn_object(covey::on(peers.at(i / 2 % 2)), covey::fn<next_matrix>, last);
+    co_return co_await last.get();
+}
+
+TEST_CASE("a chain of dense Eigen results has the serial value at any size", "[wire]") {
+    covey_test_call::group peers(2);
+    const Eigen::Index rows = GENERATE(0, 1, 42, 43, 2731, 100'000);
+    by_rows expected = by_rows::Random(rows, 3);
+    const by_rows result = peers[0].run(run_chain(expected, {peers.id(0), peers.id(1)}));
+    for (int i = 0; i < 6; ++i) expected = next_matrix(expected);
+    REQUIRE(result.rows() == rows);
+    CHECK((result == expected));
 }
 
 }  // namespace eigen_collectives

@@ -128,6 +128,9 @@ private:
         if constexpr (std::is_void_v<result>) {
             co_await invoke(ctx, &inputs);
             reply.results.emplace_back();
+        } else if constexpr (Mode == flow_mode::stored && has_flat_body<result>) {
+            result value = co_await invoke(ctx, &inputs);
+            reply.results.push_back(co_await detail::store_moved_result(std::move(value)));
         } else {
             const result value = co_await invoke(ctx, &inputs);
             if constexpr (Mode == flow_mode::split) {

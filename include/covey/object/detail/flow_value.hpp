@@ -188,6 +188,23 @@ task<flow_value> store_if_large(encoded_value value);
 task<flow_value> store_bytes(bytes_view bytes, inner_objects inner = {}, std::uint64_t digest = 0);
 task<flow_value> keep_inline(flow_value value);
 
+/// A type whose encoding ends with its elements as they lie in memory, such as a dense matrix.
+template <class T>
+concept has_flat_body =
+    object_form<T>::is_encoded && requires(byte_buffer& head, const T& value) { wire::layout<T>::save_head(head, value); };
+
+/// Stores the head and the body as one object, and offers `value`, which owns the body, to the calls that read it here.
+task<flow_value> store_flat(byte_buffer head, bytes_view body, std::shared_ptr<const void> value);
+
+/// Stores a result with one copy, where encoding and decoding take three.
+template <has_flat_body T>
+task<flow_value> store_moved_result(T result) {
+    const auto kept = std::make_shared<const T>(std::move(result));
+    byte_buffer head;
+    const bytes_view body = wire::layout<T>::save_head(head, *kept);
+    return store_flat(std::move(head), body, kept);
+}
+
 /// `result` must outlive the task.
 template <class T>
 task<flow_value> store_result(const T& result) {

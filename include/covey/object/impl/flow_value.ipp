@@ -1,12 +1,14 @@
 #pragma once
 
 #include <covey/object/detail/flow_value.hpp>
+#include <covey/object/detail/residents.hpp>
 #include <covey/object/detail/spill.hpp>
 #include <covey/object/impl/decoded_values.hpp>
 #include <covey/object/wait.hpp>
 #include <covey/task/when_all.hpp>
 
 #include <cstdlib>
+#include <cstring>
 #include <mutex>
 
 namespace covey::detail {
@@ -97,18 +99,45 @@ COVEY_INLINE task<flow_value> keep_inline(flow_value value) { co_return value; }
 /// glibc keeps free memory up to twice the largest block that was freed, unless the program has set its own thresholds. A call frees
 /// several values of one size, so their pages would return to the kernel after every call.
 inline void raise_malloc_thresholds() noexcept {
-    void* volatile untouched = std::malloc(std::size_t{16} << 20);
-    std::free(untouched);
+    static std::once_flag raised;
+    std::call_once(raised, [] {
+        void* volatile untouched = std::malloc(std::size_t{16} << 20);
+        std::free(untouched);
+    });
 }
 
 COVEY_INLINE std::uint64_t digest_of(bytes_view bytes) noexcept { return checksum_of(bytes) | 1U; }
 
 COVEY_INLINE task<flow_value> store_bytes(bytes_view bytes, inner_objects inner, std::uint64_t digest) {
-    static std::once_flag raised;
-    std::call_once(raised, raise_malloc_thresholds);
+    raise_malloc_thresholds();
     std::shared_ptr<object_state> stored = co_await put_bytes(bytes, std::move(inner));
     flow_value result = flow_value_of(std::move(stored));
     result.digest = digest;
+    co_return result;
+}
+
+COVEY_INLINE task<flow_value> store_flat(byte_buffer head, bytes_view body, std::shared_ptr<const void> value) {
+    if (head.size() + body.size() <= inline_result_max) co_return flow_value{.bytes = std::string(as_text(head)).append(as_text(body))};
+    raise_malloc_thresholds();
+    object_memory memory = co_await take_memory(head.size() + body.size());
+    memory.back(head.size());
+    std::memcpy(memory.data, head.data(), head.size());
+    std::uint64_t digest = checksum_of(head);
+    // In parts, so that the checksum finds each in the cache.
+    constexpr std::size_t part_bytes = 64 << 10;
+    for (std::size_t at = 0; at < body.size(); at += part_bytes) {
+        if (at != 0 && at % object_memory::step == 0) co_await schedule();  // others run in between
+        const bytes_view part = body.subspan(at, std::min(part_bytes, body.size() - at));
+        memory.back(head.size() + at + part.size());
+        std::memcpy(memory.data + head.size() + at, part.data(), part.size());
+        digest = hash_combine(digest, checksum_of(part));
+    }
+    flow_value result = flow_value_of(co_await put_memory(std::move(memory)));
+    result.digest = digest | 1U;
+    if (const auto slot = calls_of(co_await get_context()).part<decoded_values>().slot_for(result.objects.front().state)) {
+        slot->value = std::move(value);  // nobody else knows the object yet
+        slot->is_set = true;
+    }
     co_return result;
 }
 
