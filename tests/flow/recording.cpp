@@ -123,6 +123,18 @@ TEST_CASE("a recording goes on from a commit when a peer dies", "[flow]") {
     CHECK(starts == 1);
 }
 
+TEST_CASE("a recording starts again when all copies of its commit are lost", "[flow]") {
+    group peers(2, {}, 1);
+    latest = 0;
+    const std::jthread death([&] {
+        while (latest < 20) std::this_thread::sleep_for(1ms);
+        peers[1].close();
+    });
+    const flow::run_options options{.team = {.patience = 1s, .replicas = 0}, .commit_period = 0s};
+    CHECK(peers[0].run(count_in_columns(200, options)) == std::vector<long>(6, 199 * 100));
+    CHECK(starts == 2);
+}
+
 TEST_CASE("a rank shares long calls among its threads, and a loop can be cancelled", "[flow]") {
     group peers(1, {}, 2);
     CHECK(peers[0].run(count_in_columns(200, {})) == std::vector<long>(6, 199 * 100));

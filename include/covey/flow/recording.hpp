@@ -187,9 +187,8 @@ public:
         (detail::value_tree<Outputs>::visit(outputs, add), ...);
         // The name depends on the outputs' types only so that it is registered when this is instantiated.
         using graph = std::conditional_t<sizeof...(Outputs) != 0, detail::recorded_graph, void>;
-        return read_outputs(
-            run_team(options.team, fn<detail::run_recording<graph>>, m_recorder.finish(handles), duration(options.commit_period)),
-            outputs...);
+        return read_outputs(detail::run_on_team<graph>(options.team, m_recorder.finish(handles), duration(options.commit_period)),
+                            outputs...);
     }
     template <detail::values... Outputs>
         requires(sizeof...(Outputs) != 0)

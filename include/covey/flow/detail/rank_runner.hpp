@@ -152,4 +152,20 @@ task<encoded_values> run_recording(team& mine, Graph graph, duration commit_peri
     co_return co_await runner.run();
 }
 
+/// The functions have no effects, so a run that has lost all copies of its commit starts again.
+template <class Graph>
+task<encoded_values> run_on_team(team_options options, Graph graph, duration commit_period) {
+    constexpr int max_starts = 3;
+    for (int start = 1;; ++start) {
+        try {
+            co_return co_await run_team(options, fn<run_recording<Graph>>, graph, commit_period);
+        } catch (const remote_error& e) {
+            if (e.thrown_code() != errc::object_lost || start == max_starts) throw;
+        }
+        covey::detail::calls_of(co_await get_context())
+            .env()
+            .log(log_level::warning, "a recording starts again, because its commit is lost; raise `replicas` in its team's options");
+    }
+}
+
 }  // namespace covey::flow::detail
