@@ -7,6 +7,7 @@
 
 #include <malloc.h>
 
+#include <algorithm>
 #include <atomic>
 #include <cstdlib>
 #include <memory>
@@ -122,7 +123,7 @@ TEST_CASE("a long chain keeps the caller's memory and the cost of a kill bounded
     const int count = asked != nullptr ? std::atoi(asked) : 2000;
     group peers(3, {}, 1);
     chain loop;
-    peers[0].run(loop.extend(peers.id(2), 1024, 1000));
+    peers[0].run(loop.extend(peers.id(2), std::max(1024, count / 1024 * 256), 1000));  // fills the pools
     const std::size_t before = mallinfo2().uordblks;
     peers[0].run(loop.extend(peers.id(2), count, 1000));
     CHECK(mallinfo2().uordblks < before + 1'000'000);
