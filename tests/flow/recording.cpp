@@ -119,7 +119,7 @@ TEST_CASE("a recording goes on from a commit when a peer dies", "[flow]") {
         while (latest < 20) std::this_thread::sleep_for(1ms);
         peers[2].close();
     });
-    CHECK(peers[0].run(count_in_columns(200, {.commit_period = 0s})) == std::vector<long>(6, 199 * 100));
+    CHECK(peers[0].run(count_in_columns(200, {.commit_period = 0s})) == std::vector<long>(6, 199L * 100));
     CHECK(starts == 1);
 }
 
@@ -131,13 +131,13 @@ TEST_CASE("a recording starts again when all copies of its commit are lost", "[f
         peers[1].close();
     });
     const flow::run_options options{.team = {.patience = 1s, .replicas = 0}, .commit_period = 0s};
-    CHECK(peers[0].run(count_in_columns(200, options)) == std::vector<long>(6, 199 * 100));
+    CHECK(peers[0].run(count_in_columns(200, options)) == std::vector<long>(6, 199L * 100));
     CHECK(starts == 2);
 }
 
 TEST_CASE("a rank shares long calls among its threads, and a loop can be cancelled", "[flow]") {
     group peers(1, {}, 2);
-    CHECK(peers[0].run(count_in_columns(200, {})) == std::vector<long>(6, 199 * 100));
+    CHECK(peers[0].run(count_in_columns(200, {})) == std::vector<long>(6, 199L * 100));
     CHECK(threads.size() > 1);
     CHECK(outcome_of(peers[0], timeout(count_in_columns(UINT64_MAX, {}), 50ms)).code == errc::timed_out);
     CHECK(peers[0].drain(covey_test_call::patience));
