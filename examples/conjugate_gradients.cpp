@@ -55,7 +55,7 @@ struct serial {
     template <class State, class Body>
     std::uint64_t repeat(std::uint64_t max_iterations, State /*state*/, const Body& body) {
         std::uint64_t done = 0;
-        while (done < max_iterations && !body(done++)) {}
+        for (bool stop = false; !stop && done < max_iterations; ++done) stop = body(done);
         return done;
     }
 };

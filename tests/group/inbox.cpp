@@ -4,6 +4,8 @@
 
 #include <support/seeds.hpp>
 
+#include <catch2/catch.hpp>
+
 #include <algorithm>
 #include <array>
 #include <deque>
