@@ -90,6 +90,27 @@ def test_a_replica_ends_in_order(kind, concurrency):
     assert script(text).stdout == "cleanup hook dropped\n"
 
 
+def test_a_run_raises_if_a_call_or_a_thread_is_cut_off():
+    text = """
+        import threading, time
+        import covey
+        from covey._apps import workers
+        app, workers.STOP_GRACE_S, workers._LAST_CALLS_S = covey.App("late"), 5, 1
+
+        @app.function(concurrency=2)
+        def work():
+            threading.Thread(target=time.sleep, args=(600,), daemon=False).start()
+            yield
+            time.sleep(600)
+
+        with app.run():
+            next(items := work.stream())
+            time.sleep(0.5)
+    """
+    errors = script(text, code=1).stderr.partition("covey.Error: ")[2]
+    assert "a call of work is cut off 1 s after" in errors and "a thread or an atexit function is cut off" in errors
+
+
 def test_spawned_calls_are_stored_and_read_while_no_replica_can_start(tmp_path):
     text = f"""
         import concurrent.futures, os, time

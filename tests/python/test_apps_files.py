@@ -232,12 +232,9 @@ def test_names_parameters_threads_and_variants_keep_what_the_file_says():
 
 
 def test_files_are_committed_before_a_read_a_step_and_an_acknowledgement():
-    write("rules/__init__.py", "")
-    write("shared/a.txt", "")
-    os.symlink("../shared", "rules/linked")
     text = """
         import os, subprocess, sys
-        import covey, rules
+        import covey
         volume, app, items = covey.Volume("vol"), covey.App("records"), covey.durable.Queue("items")
 
         def touch(name):
@@ -275,4 +272,25 @@ def test_files_are_committed_before_a_read_a_step_and_an_acknowledgement():
                 store.call("last")
             assert volume.read("last") == b""
     """
-    assert "rules/linked is a link to a folder, which is not sent" in script(text).stderr
+    script(text)
+
+
+def test_a_package_is_sent_with_the_folders_that_it_links_to():
+    write("rules/__init__.py", "")
+    write("shared/a.txt", "")
+    os.symlink("../shared", "rules/linked")
+    text = """
+        import glob
+        import covey, rules
+        app = covey.App("links")
+
+        @app.function()
+        def names():
+            return glob.glob("rules/*/*.txt")
+
+        with app.run():
+            assert names.call() == names() == ["rules/linked/a.txt"]
+    """
+    assert "covey: warning" not in script(text).stderr
+    os.symlink("../rules", "shared/back")
+    assert "rules/linked/back, a link to a folder that contains it; move it out" in script(text, code=1).stderr

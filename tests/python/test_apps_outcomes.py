@@ -1,11 +1,14 @@
 """What a script learns of failures and losses."""
 
 import json
+import os
+import signal
 from pathlib import Path
 
 import covey
 import pytest
-from app_support import apps, cluster, home  # noqa: F401
+from app_support import apps, cluster, deploy, home  # noqa: F401
+from covey._control import Client, Commit, Loss
 from support import PEERD, run, script, until, write
 
 pytestmark = [pytest.mark.unsanitized, pytest.mark.usefixtures("cluster")]
@@ -58,10 +61,13 @@ from unittest import mock
 import pytest
 from covey._apps.cluster import Cluster
 with mock.patch.object(Cluster, "remove_apps", side_effect=covey.Error("it is gone", "unreachable")):
-    with pytest.raises(covey.CommitError, match="no daemon has confirmed"), app.run():
+    with pytest.raises(covey.CommitError, match="no daemon has confirmed") as raised, app.run():
         store.call("a")
+        raise KeyError
+raised.match("cannot end the run of files: it is gone; use `peerd app remove files-")
+assert type(raised.value.__context__) is KeyError
 """
-    assert script(APP + text).stderr.count("cannot end the run of files: it is gone; use `peerd app remove files-") == 1
+    assert "covey: warning" not in script(APP + text).stderr
 
 
 @pytest.mark.parametrize("step", ["app.remove", "notes", "end_run"])
@@ -98,7 +104,7 @@ def ask(self, name, request, asks_all=False, real=Cluster.ask_about_function):
         raise covey.Error("it is gone", "unreachable")
     return real(self, name, request, asks_all)
 
-with pytest.raises(covey.CommitError, match="the files of vol are kept"), mock.patch.object(Cluster, "ask_about_function", ask):
+with pytest.raises(covey.CommitError, match="(?s)files of vol are kept.*cannot end the run"), mock.patch.object(Cluster, "ask_about_function", ask):
     with app.run():
         store.spawn("a").result()
         [chunks] = pathlib.Path().glob("state/**/volumes/vol/chunks")
@@ -106,7 +112,52 @@ with pytest.raises(covey.CommitError, match="the files of vol are kept"), mock.p
         chunks.touch()
         store.call("lost")
 """
-    assert "cannot end the run of files: it is gone" in script(APP + text).stderr
+    assert "covey: warning" not in script(APP + text).stderr
+
+
+def test_a_removal_deletes_and_then_raises_if_the_calls_cannot_be_committed():
+    text = """
+from unittest import mock
+import pytest
+from covey._apps.cluster import Cluster
+from covey._control_errors import error_for
+with app.run():
+    store.map(["old"])
+    store.call("new")
+    with mock.patch.object(Cluster, "commit", side_effect=error_for("commit_failed", "it is full", "free some space")):
+        raised = pytest.raises(covey.CommitError, covey.Volume("vol").remove, "old")
+    raised.match("old is deleted, but the volume vol lacks what calls have written: it is full; see `peerd volume kept`")
+    assert covey.Volume("vol").list() == ["new"]
+"""
+    assert "covey: warning" not in script(APP + text).stderr
+
+
+def test_the_last_commit_of_a_replica_fails_a_later_scripts_commit_and_the_functions_removal():
+    def spoil(name):
+        [chunks] = Path().glob(f"state/**/volumes/{name}/chunks")
+        chunks.rename(chunks.with_name("moved"))
+        chunks.touch()
+        return chunks
+
+    other = APP.partition("@app")[2].replace("store", "other").replace('"vol"', '"second"')
+    deploy(write("app.py", f"{APP}@app{other}"))
+    for name in ("store", "other"):
+        covey.lookup("files", name).map(["a"])
+    chunks = spoil("vol")
+    os.kill(covey.lookup("files", "store").call("lost"), signal.SIGTERM)
+    until(lambda: "vol" in run(PEERD, "volume", "kept").stdout.split())
+    chunks.unlink()
+    chunks.with_name("moved").rename(chunks)
+    errors = script("import covey; covey.lookup('files', 'store').commit()", code=1).stderr
+    assert "covey.CommitError: app files.store: " in errors and "covey: warning" not in errors
+    spoil("second")
+    covey.lookup("files", "other").call("lost")
+    assert "the files of second are kept" in deploy(write("app.py", APP), code=1).stderr.rpartition("peerd: app files.other")[2]
+
+
+def test_a_jobs_commit_that_is_not_confirmed_raises(monkeypatch):
+    monkeypatch.setattr(Client, "commit", lambda *_: Commit({}, [Loss("unconfirmed", "daemon two has not confirmed the last commit")]))
+    pytest.raises(covey.CommitError, covey.Job("first").commit).match("job first: daemon two has not confirmed")
 
 
 def test_a_deployment_names_the_schedules_that_it_cannot_add():

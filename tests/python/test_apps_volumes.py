@@ -50,6 +50,15 @@ with app.run():
     assert "covey: warning" not in script(APP.replace("OPTIONS", options) + text, **PYTHON_FOR_CPP).stderr
 
 
+def test_the_first_call_gets_the_latest_version_although_the_deployment_lacks_the_token():
+    token = "0123456789abcdef0123"
+    covey.Secret("OWN_TOKEN").set(token)
+    assert "covey: warning" not in deploy(write("app.py", APP.replace("OPTIONS", "token_secret='OWN_TOKEN'"))).stderr
+    run(PEERD, "volume", "put", "vol", write("later", ""))
+    call = "import covey; print(covey.lookup('files', 'reader').call())"
+    assert script(call, COVEY_HTTP_TOKEN=token).stdout == "['later']\n"
+
+
 def test_functions_share_a_folder_on_a_machine_where_all_of_them_fit():
     text = """
         import sqlite3

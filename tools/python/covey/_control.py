@@ -27,7 +27,7 @@ class Program(NamedTuple):
 class Loss(NamedTuple):
     """Only that of an app has an `id` and an age."""
 
-    kind: Literal["failed_commit", "unconfirmed", "dangling_link"]
+    kind: Literal["failed_commit", "unconfirmed"]
     cause: str
     id: str = ""
     age_s: float = 0

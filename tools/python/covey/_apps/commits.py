@@ -3,17 +3,15 @@
 import contextlib
 import os
 import time
-from collections.abc import Container, Iterable, Mapping
+from collections.abc import Container, Iterable, Mapping, Sequence
 from typing import Any, Literal
 
-from .._control import Loss, warn
+from .._control import Loss
 from .._control_errors import NotFoundError, error_for
 from .._exceptions import CodeMismatchError
 from . import host
 from .context import note_write
 from .routes import Route, route_to, routes
-
-_EARLIER_S = 3600  # for the calls that another script has spawned
 
 
 def describe_writes(began: float) -> dict[str, Any]:
@@ -32,20 +30,15 @@ def note_call(route: Route, outcome: Mapping[str, Any]) -> None:
             note_write(volume)
 
 
-def report_losses(losses: Iterable[tuple[Route, Loss]], may_raise: bool = True) -> None:
-    """Reports each once. It raises for a commit that has failed while this process has used the app, and otherwise warns."""
-    failed = []
+def check_losses(losses: Iterable[tuple[Route, Loss]], others: Sequence[str] = ()) -> None:
+    """Raises CommitError for those that it has not raised yet. Its text also has the `others`."""
+    causes = []
     for route, loss in losses:
-        if loss.id in route.reported_losses:
-            continue
-        route.reported_losses.add(loss.id)
-        if may_raise and loss.kind != "dangling_link" and loss.age_s <= time.monotonic() - route.began:
-            failed.append(f"app {route.name}: {loss.cause}")
-        else:
-            warn(f"app {route.name}: {loss.cause}")
-    if failed:
-        cause = "\n".join(failed)
-        raise error_for("commit_failed", cause, "see `peerd volume kept`", cause)
+        if loss.id not in route.reported_losses:
+            route.reported_losses.add(loss.id)
+            causes.append(f"app {route.name}: {loss.cause}")
+    if causes:
+        raise error_for("commit_failed", "\n".join(causes), "see `peerd volume kept`", "\n".join([*causes, *others]))
 
 
 def losses_with_hosts(route: Route) -> list[tuple[Route, Loss]]:
@@ -60,14 +53,15 @@ def losses_with_hosts(route: Route) -> list[tuple[Route, Loss]]:
     return [(route, Loss("unconfirmed", cause, os.urandom(8).hex()))]
 
 
-def commit(route: Route, op: Literal["app.commit", "app.refresh", "app.reload", "app.update"]) -> None:
+def commit(route: Route, op: Literal["app.commit", "app.refresh", "app.reload", "app.update"], earlier_s: float = 0) -> None:
+    """Also raises for the commits that have failed since this process first used the app, or up to `earlier_s` before that."""
     client, began, lost = route.cluster(f"commit the volumes of {route.name}"), time.monotonic(), losses_with_hosts(route)
     try:
-        done = client.commit(op, route.name, began - route.began + _EARLIER_S)
+        done = client.commit(op, route.name, began - route.began + earlier_s)
     except NotFoundError as error:  # as a call does
         raise error_for("unknown_function", error.cause, error.remedy, kind=CodeMismatchError) from None
     route.committed_at = began
-    report_losses([*lost, *((route, each) for each in done.losses)])
+    check_losses([*lost, *((route, each) for each in done.losses)])
 
 
 def commit_calls(volume: str | None = None, besides: Container[Route] = ()) -> None:

@@ -13,12 +13,12 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from .._control import Client, Loss, NotDeployed, Options, Program, warn
+from .._control import Client, Loss, NotDeployed, Options, Program
 from .._control_errors import Failure, error_for
 from .._exceptions import DeploymentError, Error
 from .app_state import running_apps
-from .cluster import Cluster, warn_once
-from .commits import losses_with_hosts, report_losses
+from .cluster import Cluster
+from .commits import check_losses, commit, losses_with_hosts
 from .image import Image
 from .options import STOP_GRACE_S, WEB_PACKAGES
 from .outcomes import await_unfetched
@@ -156,16 +156,15 @@ class _Plan:
     def expire_trial(self, route: Route) -> None:
         """Makes the replica that has proved the build give way to a new one at its first call, which then gets the latest volumes.
 
-        Ending it now would not do, because peerd replaces a scheduled replica at once.
+        Ending it now is only the second choice, because peerd replaces a scheduled replica at once.
         """
         serving, token = self.definition.serving, self.definition.token()
         if not self.definition.needs.latest_volumes() or serving.asgi or (serving.min_replicas and not self._is_run):
             return
         try:
             route.request("PUT", "/expire", token, dump_json({"signature": sign(route.key() or "", "expire", route.name)}))
-        except Error as error:
-            cause = f"its token is not in {TOKEN_SECRET}" if error.code == "auth_failed" else error
-            warn(f"{self.definition.place}: the first call of {self.definition.name} may get its volumes as they are now: {cause}")
+        except Error:  # as without the function's token
+            commit(route, "app.reload")
 
     def check(self, cluster: Cluster, secrets: set[str]) -> None:
         serving, needs = self.definition.serving, self.definition.needs
@@ -330,7 +329,7 @@ class Run:
                     time.sleep(0.05)
 
     def _remove(self, own: Sequence[Route], losses: list[tuple[Route, Loss]]) -> None:
-        """Adds to `losses` and to the failures, and prints the warnings that replicas have left at their end."""
+        """Adds to `losses`, and to the failures those that replicas have reported."""
         try:
             losses += [each for route in own for each in losses_with_hosts(route)]
             removed = self._client.remove_apps([each.name for each in own], time.monotonic() - self._began)
@@ -339,17 +338,17 @@ class Run:
             losses += [(each, Loss("unconfirmed", "no daemon has confirmed the last commit of its volumes")) for each in writers]
             raise
         losses += [(route, each) for route, some in zip(own, removed, strict=True) for each in some]
-        for note in (each for some in self._client.ask_about_function(self._prefix, {"verb": "notes"}, asks_all=True) for each in some):
-            self._failures.append(note["text"]) if note["is_failure"] else warn_once(note["text"])
+        notes = self._client.ask_about_function(self._prefix, {"verb": "notes"}, asks_all=True)
+        self._failures += [each["text"] for some in notes for each in some]
         if self._is_isolated:
             self._client.ask_about_function(self._prefix, {"verb": "end_run"}, asks_all=True)
 
-    def end(self, failure: type[BaseException] | None, error: BaseException | None, _: object) -> None:
+    def end(self) -> None:
+        """Raises what is lost or left behind, also while another exception leaves the block."""
         if os.getpid() != self._pid:
             return
         if not self._started:
             return self._values.close()
-        has_succeeded = failure is None or (isinstance(error, SystemExit) and not error.code)
         own, losses = [route for _, route in self._started.values()], list[tuple[Route, Loss]]()
         for route in own:
             routes.pop(route.name, route).close()
@@ -360,10 +359,8 @@ class Run:
             advice = f"use `peerd app remove {self._prefix}` if its apps are still listed, and delete apps/{self._prefix} in the storage"
             self._failures.append(f"cannot end the run of {self._app}: {obstacle}; {advice}")
         self._values.close()
-        for each in self._failures if not has_succeeded or losses else ():  # another exception outranks them
-            warn_once(each)
-        report_losses(losses, has_succeeded)
-        if has_succeeded and self._failures:
+        check_losses(losses, self._failures)
+        if self._failures:
             raise Error("\n".join(self._failures))
 
 
@@ -374,7 +371,7 @@ def running(cluster: Cluster, app: str, definitions: Sequence[Definition], is_is
         client = stack.enter_context(cluster.scope())
         assert isinstance(client, Cluster)
         run = Run(cluster, client, app, is_isolated, stack.enter_context(contextlib.closing(CodeCopies())))
-        stack.push(run.end)
+        stack.callback(run.end)
         run.start(definitions)
         running_apps[app] = run.route_for_state
         stack.callback(lambda: running_apps.pop(app, None))
@@ -416,7 +413,7 @@ def _remove_functions(cluster: Cluster, names: Sequence[str]) -> None:
             cluster.commit("app.reload", name)  # each replica finishes its calls and ends, however many more arrive
         while (running & cluster.functions().get(name, set()) or _count_spawned(cluster, name)) and time.monotonic() < give_up:
             time.sleep(0.1)
-    report_losses((Route(name), each) for name, some in zip(names, cluster.remove_apps(names), strict=True) for each in some)
+    check_losses((Route(name), each) for name, some in zip(names, cluster.remove_apps(names), strict=True) for each in some)
 
 
 def deploy(cluster: Cluster, app: str, definitions: Sequence[Definition], dry_run: bool = False) -> list[dict[str, Any]]:

@@ -26,6 +26,7 @@ P = ParamSpec("P")
 R = TypeVar("R")
 
 _MAX_IN_FLIGHT = 240  # `peerd forward` carries 256 connections
+_EARLIER_S = 3600  # so that a commit also covers the calls of a script that has ended
 
 
 class Function(Generic[P, R]):
@@ -290,7 +291,7 @@ class Function(Generic[P, R]):
             own = self._target.all_routes()
             commit_calls(besides=own)  # such as those that its calls have made
             for route in own:
-                commit(route, op)
+                commit(route, op, _EARLIER_S)
         elif self._target.route().name in (os.environ["COVEY_APP"], host.this.function):
             host.order_volumes(verb)
         else:

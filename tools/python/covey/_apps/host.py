@@ -83,11 +83,11 @@ def log(text: str) -> None:
         os.write(this.log, masked(f"{text}\n".encode(errors="replace")))
 
 
-def tell_script(text: str, is_failure: bool = False) -> None:
-    """Logs it, and leaves it with the daemon for the end of `app.run()`."""
-    log(f"covey: {text}" if is_failure else f"covey: warning: {text}")
+def report_failure(text: str) -> None:
+    """Logs it, and leaves it with the daemon, so that the end of `app.run()` raises it."""
+    log(f"covey: {text}")
     with contextlib.suppress(Error):
-        ask({"verb": "note", "kind": "failure" if is_failure else "warning", "text": text})
+        ask({"verb": "note", "kind": "failure", "text": text})
 
 
 def find_unshared_storage() -> str:

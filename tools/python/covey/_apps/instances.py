@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator
 from typing import Any, NamedTuple, TypeVar
 
 from .digest import digest_of
-from .host import tell_script
+from .host import report_failure
 from .loading import describe
 
 F = TypeVar("F", bound=Callable[..., Any])
@@ -133,7 +133,7 @@ class Instances:
             try:
                 self._finish(getattr(kept.instance, name)())
             except BaseException as error:  # noqa: BLE001
-                tell_script(f"the exit hook {self._kind.__name__}.{name} has failed:\n{describe(error, self._folder)[-3500:]}", True)
+                report_failure(f"the exit hook {self._kind.__name__}.{name} has failed:\n{describe(error, self._folder)[-3500:]}")
         kept.instance = None
         gc.collect()
 

@@ -4,7 +4,8 @@ import os
 import re
 from collections.abc import Mapping, Sequence
 
-from .._control import Options, Program, warn
+from .._control import Options, Program
+from .._control_errors import error_for
 from .._exceptions import TimedOutError
 from .cluster import Cluster, shared_cluster
 from .commits import commit_calls
@@ -48,8 +49,8 @@ class Job:
 
     def commit(self) -> None:
         """Returns when its volumes have what it has written so far, or raises `covey.CommitError`. It must be running, and goes on."""
-        for each in self._cluster().commit("job.commit", self.id).losses:
-            warn(f"job {self.id}: {each.cause}")
+        if losses := self._cluster().commit("job.commit", self.id).losses:
+            raise error_for("commit_failed", f"job {self.id}: {losses[0].cause}", "commit again, or see `peerd volume kept`")
 
     def logs(self) -> str:
         """Returns the lines that it has printed so far, on both streams."""

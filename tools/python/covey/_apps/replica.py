@@ -36,7 +36,7 @@ def _flush_last() -> None:
     try:
         flush_files(is_last=True)
     except OSError as error:
-        host.tell_script(f"app {os.environ['COVEY_APP']}: an open file cannot be written at the replica's end: {error}", True)
+        host.report_failure(f"app {os.environ['COVEY_APP']}: an open file cannot be written at the replica's end: {error}")
 
 
 def _abort() -> None:

@@ -12,7 +12,8 @@ import zipfile
 from collections.abc import Iterator
 from pathlib import Path
 
-from .cluster import PACKAGE, warn_once
+from .._control_errors import error_for
+from .cluster import PACKAGE
 
 RUNTIME = "covey-replica.zip"
 # A replica's image need not have covey, so `_apps` may import only these from the rest of the package.
@@ -66,10 +67,11 @@ def _files_of(root: Path, name: str) -> Iterator[Path]:
     """Yields a module, or all files of a package. A folder without `__init__.py` may hold data, so only its Python files count."""
     is_package = (root / name / "__init__.py").is_file()
     yield from (each for suffix in importlib.machinery.all_suffixes() if (each := root / (name + suffix)).is_file())
-    for folder, folders, names in os.walk(root / name) if is_package or name not in sys.stdlib_module_names else ():
+    for folder, folders, names in os.walk(root / name, followlinks=is_package) if is_package or name not in sys.stdlib_module_names else ():
         folders[:] = [each for each in folders if not each.startswith(("__pycache__", ".")) and not _is_environment(Path(folder, each))]
         for link in filter(Path.is_symlink, [Path(folder, each) for each in folders if is_package]):
-            warn_once(f"{link} is a link to a folder, which is not sent; name its target in the option files")
+            if any(each.resolve().is_relative_to(link.resolve()) for each in link.parents):
+                raise error_for("bad_argument", f"cannot send {link}, a link to a folder that contains it", "move it out of the package")
         yield from (Path(folder, each) for each in names if each[0] != "." and (is_package or each.endswith(".py")))
 
 

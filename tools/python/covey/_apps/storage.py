@@ -5,7 +5,6 @@ import os
 import tempfile
 from pathlib import Path
 
-from .._control import warn
 from .._control_errors import CommitError, error_for
 from . import host
 from .cluster import Cluster, is_replica
@@ -35,13 +34,8 @@ class Volume:
     def __repr__(self) -> str:
         return f"covey.Volume({self.name!r})"
 
-    def _cluster(self, frees_space: bool = False) -> Cluster:
-        try:
-            commit_calls(self.name.removesuffix("@latest"))
-        except CommitError as error:
-            if not frees_space:
-                raise
-            warn(f"the volume {self.name} lacks what calls have written: {error}")
+    def _cluster(self) -> Cluster:
+        commit_calls(self.name.removesuffix("@latest"))
         return any_cluster(f"use the volume {self.name}")
 
     def commit(self) -> None:
@@ -92,15 +86,26 @@ class Volume:
         return self._cluster().files(self.name, path)
 
     def remove(self, path: str) -> None:
-        """Deletes a file or folder. It waits for the jobs that write the volume, and apps stop meanwhile."""
+        """Deletes a file or folder. It waits for the jobs that write the volume, and apps stop meanwhile.
+
+        If what calls have written cannot be committed, as in a full volume, it still deletes, and then raises `covey.CommitError`.
+        """
         if not path.strip("/."):
             raise ValueError("remove needs the path of a file or folder; delete() deletes the whole volume")
-        self._cluster(frees_space=True).remove_files(self.name, path)
+        failure = None
+        try:
+            cluster = self._cluster()
+        except CommitError as error:
+            cluster, failure = any_cluster(f"use the volume {self.name}"), error
+        cluster.remove_files(self.name, path)
         note_write(self.name)
+        if failure is not None:
+            cause = f"{path} is deleted, but the volume {self.name} lacks what calls have written: {failure.cause}"
+            raise error_for("commit_failed", cause, "see `peerd volume kept`")
 
     def delete(self) -> None:
         """Deletes the volume with all its versions, unless a job, schedule or app uses it."""
-        self._cluster(frees_space=True).remove_files(self.name, None)
+        any_cluster(f"delete the volume {self.name}").remove_files(self.name, None)
 
 
 class Secret:

@@ -16,7 +16,7 @@ from .._signals import reset_in_forked_children
 from . import context, host
 from .deadlines import CLEANUP_S, Deadlines
 from .execution import CANCEL_SIGNAL, Execution, Loop
-from .host import tell_script
+from .host import report_failure
 from .instances import Choice, Instances
 from .options import STOP_GRACE_S
 from .received import Received
@@ -182,17 +182,18 @@ class Workers:
                 each.interrupt()
             time.sleep(0.01)
         for each in running:
-            tell_script(f"app {app}: a call of {each.batch[0].handler.name} is cut off {_LAST_CALLS_S} s after its replica was stopped")
+            name = each.batch[0].handler.name
+            report_failure(f"app {app}: a call of {name} is cut off {_LAST_CALLS_S} s after its replica was stopped; let it end sooner")
         self._may_close.set()
         is_main_held = threading.main_thread().ident in self._executions
         if is_main_held:
             threading.Thread(target=self._close_once, args=(close,), daemon=True).start()
         give_up = began + STOP_GRACE_S - 1
         if not self._has_closed.wait(give_up - time.monotonic()):
-            tell_script(f"app {app}: its exit hook is cut off, because a replica has {STOP_GRACE_S} s to end", True)
+            report_failure(f"app {app}: its exit hook is cut off, because a replica has {STOP_GRACE_S} s to end")
         elif not is_main_held:
             time.sleep(max(give_up - time.monotonic(), 0))  # Python's own exit waits for the user's threads
-            tell_script(f"app {app}: a thread or an atexit function is cut off, because a replica has {STOP_GRACE_S} s to end")
+            report_failure(f"app {app}: a thread or an atexit function is cut off after {STOP_GRACE_S} s; end it sooner, or use daemon=True")
         abort()
 
     def _keep_running(self) -> None:
