@@ -341,6 +341,7 @@ def test_the_tutorials(hosts):
     model = snapshot_download("Xenova/all-MiniLM-L6-v2", allow_patterns=["tokenizer.json", "onnx/model.onnx"])
     image = covey.Image().pip_install("onnxruntime", "tokenizers<1", "huggingface_hub")
     for each in (image, image.pip_install(*sorted(WEB_PACKAGES))):
-        run(PEERD, "run", "-n", "1", *each._flags(), "python3", "-c", "", PATH=f"{os.path.dirname(sys.executable)}:{os.environ['PATH']}")
+        flags = [f"--{name}={value}" for name, value in each._options().items()]
+        run(PEERD, "run", "-n", "1", *flags, "python3", "-c", "", PATH=f"{os.path.dirname(sys.executable)}:{os.environ['PATH']}")
     driver = Path(__file__).with_name("app_tutorials.py")
     subprocess.run(["unshare", "--net", sys.executable, driver, hosts, model], timeout=1000, check=True)

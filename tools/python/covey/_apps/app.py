@@ -1,7 +1,6 @@
 """`covey.App`, and the definitions of its functions."""
 
 import contextlib
-import dataclasses
 import datetime
 import os
 import sys
@@ -19,7 +18,7 @@ from .image import Image
 from .instances import needs_arguments
 from .loading import end_if_loading, main_name
 from .methods import Method, check_callable
-from .options import POLICY_OPTIONS, Needs, Policy, Serving, check_name
+from .options import OPTIONS, POLICY_OPTIONS, SERVING_OPTIONS, Needs, Policy, Serving, check_name
 from .own_daemon import any_cluster
 from .routes import Route, route_to, token_in
 from .sources import root_of
@@ -103,7 +102,7 @@ class Definition:
             raise TypeError(f"its replicas or its schedule call it without arguments, but it is {lack}")
         if self.serving.asgi and (self.policy.timeout or self.policy.retry_on):
             raise TypeError("timeout and retry_on do not apply to the requests of an ASGI or WSGI app, or of a server")
-        if self.serving.server and (self._given["asgi"] or self._given["wsgi"]):
+        if self.serving.server and (self._given.get("asgi") or self.serving.wsgi):
             raise TypeError("it either starts a server, or returns an app for asgi or wsgi")
         if len(self.app.name + self.name) > _MAX_NAMES:
             raise ValueError(f"its name and its app's have more than {_MAX_NAMES} characters together")
@@ -118,12 +117,6 @@ class Definition:
         if self.deployed_name != self.name:
             raise Error(f"only the script of `app.run()` can give {self.name} other replicas; define a second function", "bad_argument")
         return route_to(f"{prefix}.{self.name}")
-
-    def values(self) -> Mapping[str, str] | None:
-        return self.app._run.values_for(self) if self.app._run is not None else None
-
-    def follow(self, arguments: Sequence[Any]) -> bool:
-        return self.app._run is not None and self.app._run.follow(self, arguments)
 
     def all_routes(self) -> list[Route]:
         return self.app._run.routes_of(self.name) if self.app._run is not None else [self.route()]
@@ -183,7 +176,7 @@ class App:
             raise ValueError(f"the name of an app begins with a letter or digit, unlike {name!r}")
         self._definitions: dict[str, Definition] = {}
         self._run: Run | None = None
-        self._defaults = _DEFAULTS | {"image": image, "volumes": volumes, "secrets": secrets, "env": env}
+        self._defaults = {"image": image, "volumes": volumes, "secrets": secrets, "env": env}
         Needs(self._defaults)
 
     def __repr__(self) -> str:
@@ -278,17 +271,15 @@ class App:
         caller = sys._getframe(1)
         place = f"{os.path.relpath(caller.f_code.co_filename)}:{caller.f_lineno}"
         with _located(place):
-            if unknown := set(options) - set(_DEFAULTS):
-                raise TypeError(f"there is no option {min(unknown)!r}; the options are {', '.join(_DEFAULTS)}")
+            if unknown := options.keys() - OPTIONS:
+                raise TypeError(f"there is no option {min(unknown)!r}; the options are {', '.join(OPTIONS)}")
             given = _merged(self._defaults, options)
             _read_options(given)
 
         def decorate(value: Any) -> Any:
-            name = (
-                given["name"]
-                if given["name"] is not None
-                else getattr(value.function if isinstance(value, Method) else value, "__name__", "it")
-            )
+            name: Any = given.get("name")
+            if name is None:
+                name = getattr(value.function if isinstance(value, Method) else value, "__name__", "it")
             with _located(f"{place}: {name}"):
                 definition = Definition(self, name, value, place, given)
                 if check_name(name, "a function") in self._definitions:
@@ -352,20 +343,6 @@ class App:
         deploy(shared_cluster(f"deploy the app {self.name}"), self.name, list(self._definitions.values()))
 
 
-_DEFAULTS: dict[str, Any] = {
-    **dict.fromkeys(("name", "image", "resources", "where", "volumes", "env", "max_replicas")),
-    **dict.fromkeys(("listen", "token_secret", "schedule", "zone", "gpu_model", "timeout")),
-    **dict.fromkeys(("cpus", "gpus", "memory_mib", "min_replicas", "retries"), 0),
-    **dict.fromkeys(("secrets", "files", "retry_on"), ()),
-    **dict.fromkeys(("allow_unauthenticated", "asgi", "wsgi", "server", "disposable_files"), False),
-    "concurrency": 1,
-    "idle_timeout": 60,
-    "start_timeout": 600,
-    "retry_delay": 1,
-    "max_instances": 4,
-}
-
-
 def _merged(inherited: Mapping[str, Any], own: Mapping[str, Any]) -> dict[str, Any]:
     """Volumes, secrets and variables add up, and other options replace."""
     given = {**inherited, **own}
@@ -376,9 +353,9 @@ def _merged(inherited: Mapping[str, Any], own: Mapping[str, Any]) -> dict[str, A
 
 
 def _read_options(given: Mapping[str, Any]) -> tuple[Needs, Serving, Policy]:
-    policy = Policy(**{name: given[name] for name in POLICY_OPTIONS})
+    policy = Policy(**{name: given[name] for name in given.keys() & POLICY_OPTIONS})
     policy.check_retries()
-    return Needs(given), Serving(**{each.name: given[each.name] for each in dataclasses.fields(Serving)}), policy
+    return Needs(given), Serving(**{name: given[name] for name in given.keys() & SERVING_OPTIONS}), policy
 
 
 @contextlib.contextmanager

@@ -1,17 +1,16 @@
 """Where the queues, dictionaries and workflows of an app are, and how its script reaches them through a replica."""
 
-import base64
 import functools
 import os
 import time
 from collections.abc import Callable, Sequence
-from typing import Any
 
 from .._exceptions import Error
 from . import host
+from .outcomes import value_of
 from .routes import Route
-from .sidecar import Field, sidecar, values_of
-from .values import dump_json, sign
+from .sidecar import Field, sidecar
+from .values import dump_json, pickled_call
 
 _WAIT_S = 1.0
 
@@ -41,31 +40,15 @@ def request_here(kind: str, place: Sequence[Field], verb: str, arguments: Sequen
     return own.request(f"{kind}.{verb}", own.handles[key], *arguments, timeout=timeout)
 
 
-def _encoded(fields: Sequence[Field]) -> list[str]:
-    return [base64.b64encode(each if isinstance(each, bytes) else os.fsencode(str(each))).decode() for each in fields]
-
-
-def answer_script(key: str, asked: Any) -> dict[str, Any]:
-    """The caller must have checked who asks."""
-    kind, place, verb, arguments, timeout = asked
-    try:
-        fields = _encoded([b"done", *request_here(kind, [location(), *place], verb, list(map(base64.b64decode, arguments)), timeout)])
-    except Error as error:
-        fields = _encoded([b"failed", error.code, str(error)])
-    return {"fields": fields, "signature": sign(key, "state answer", *fields)}
-
-
 def request_of_replica(kind: str, place: Sequence[Field], verb: str, arguments: Sequence[Field], timeout: float | None) -> list[bytes]:
     """`place` has no location. A `pop` asks repeatedly, so that no request outlasts the script for long."""
     if len(running_apps) > 1:
         raise Error(f"{place[0]!r} could belong to the app {' or '.join(running_apps)}; give it a location", "bad_argument")
     route, token = next(iter(running_apps.values()))()
-    key, give_up = route.key() or "", time.monotonic() + (float("inf") if timeout is None else timeout)
+    give_up = time.monotonic() + (float("inf") if timeout is None else timeout)
     while True:
         wait = min(max(give_up - time.monotonic(), 0), _WAIT_S) if verb == "pop" else None
-        text = dump_json([kind, place, verb, _encoded(arguments), wait]).decode()
-        answer = route.request("POST", "/state", token, dump_json({"request": text, "signature": sign(key, "state", route.name, text)}))
-        if answer["signature"] != sign(key, "state answer", *answer["fields"]):
-            raise Error(f"app {route.name}: its answer is not signed with the owner's key", "auth_failed")
-        if (found := values_of(list(map(base64.b64decode, answer["fields"])))) or verb != "pop" or time.monotonic() >= give_up:
+        body = dump_json(pickled_call(route.key(), route.name, "/state", (kind, place, verb, arguments, wait)))
+        found: list[bytes] = value_of(route, route.request("POST", "/state", token, body), token)
+        if found or verb != "pop" or time.monotonic() >= give_up:
             return found

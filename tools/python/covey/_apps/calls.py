@@ -60,7 +60,7 @@ class Calls:
 
     def __init__(self, handlers: Sequence[Handler], workers: Workers, policy: Policy) -> None:
         self.handlers = {each.name: each for each in handlers}
-        self.workers, self.policy, self._folder = workers, policy, host.this.folder
+        self.workers, self.policy = workers, policy
 
     def find(self, name: object) -> Handler:
         """A method's name may have that of its class before it."""
@@ -81,7 +81,7 @@ class Calls:
                 raise Refusal(422, f"{handler.name}: {error}") from None
             except Exception as error:  # noqa: BLE001
                 raise Refusal(*self.public_failure(handler.name, error)) from None
-        work = Work(handler, (), {}, functools.partial(self._pickled, handler.name), self.policy)
+        work = Work(handler, (), {}, functools.partial(self.pickled, handler.name), self.policy)
         try:
             args, kwargs, *more = load_pickle(call["pickle"], call["main"])
             overrides, parameters = more or ({}, None)
@@ -149,13 +149,13 @@ class Calls:
             if work.outcome is not None and work.outcome["status"] == 200:
                 work.outcome = work.encode(None, error)
 
-    def _pickled(self, name: str, value: Any, error: BaseException | None) -> Outcome:
+    def pickled(self, name: str, value: Any, error: BaseException | None) -> Outcome:
         if error is None:
             try:
                 return outcome_of(200, None, pickle=dump_pickle(value, "a result"))
             except Exception as failure:  # noqa: BLE001
                 error = failure
-        text = describe(error, self._folder)[-100_000:]
+        text = describe(error, host.this.folder)[-100_000:]
         host.log(f"{name} failed:\n{text}")
         if not isinstance(error, Exception):  # it would end the caller, perhaps with the exit code 0
             error = Error(
@@ -176,7 +176,7 @@ class Calls:
 
     def public_failure(self, name: str, error: BaseException) -> tuple[int, str]:
         """Logs it, and returns a status and a text. As in C++, the text of an unexpected exception goes only to the log."""
-        print(f"{name} failed:\n{describe(error, self._folder)}", file=sys.stderr, flush=True)
+        print(f"{name} failed:\n{describe(error, host.this.folder)}", file=sys.stderr, flush=True)
         if isinstance(error, ValueError) and _is_deliberate(error):
             return 400, str(error)
         if isinstance(error, getattr(sys.modules.get("starlette.exceptions"), "HTTPException", ())) and vars(error)["status_code"] >= 400:

@@ -79,11 +79,11 @@ class Types:
 
         bound.__signature__ = self._signature  # type: ignore[attr-defined]
         bound.__annotations__ = {each.name: each.annotation for each in self.parameters if each.annotation is not each.empty}
-        return pydantic.TypeAdapter(bound, config={"arbitrary_types_allowed": True}) if (pydantic := _pydantic()) else None
+        return pydantic.TypeAdapter(bound, config={"arbitrary_types_allowed": True}) if (pydantic := find_pydantic()) else None
 
     @functools.cached_property
     def _of_result(self) -> Any:
-        return pydantic.TypeAdapter(self.result) if not _is_json(self.result) and (pydantic := _pydantic()) else None
+        return pydantic.TypeAdapter(self.result) if not _is_json(self.result) and (pydantic := find_pydantic()) else None
 
     def bind_json(self, given: Sequence[Any]) -> tuple[tuple[Any, ...], dict[str, Any]]:
         """Returns the arguments of a call by name. Raises Unfit."""
@@ -97,10 +97,10 @@ class Types:
         if self._of_arguments is None:
             if unknown := [each.annotation for each in self.parameters if each.name in names and not _is_json(each.annotation)]:
                 raise Unfit(f"converting JSON to {unknown[0]} needs pydantic 2; add it to the image, or install covey[web]")
-            return tuple(given), {}
+            return tuple(copy.deepcopy(given)), {}  # each attempt may change its arguments
         try:
             args, kwargs = self._of_arguments.validate_json(json.dumps(given))
-        except _pydantic().ValidationError as error:
+        except find_pydantic().ValidationError as error:
             raise Unfit(describe_errors(error.errors(), dict(enumerate(names)))) from None
         return args, kwargs
 
@@ -111,7 +111,7 @@ class Types:
         return adapter.dump_python(adapter.validate_python(plain(value), from_attributes=True), mode="json", by_alias=True)
 
 
-def _pydantic() -> Any:
+def find_pydantic() -> Any:
     """Returns None unless version 2 or a later one is installed."""
     try:
         import pydantic

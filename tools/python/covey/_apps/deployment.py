@@ -27,7 +27,7 @@ from .routes import KEY_SECRET, TOKEN_SECRET, Route, routes
 from .script_values import Store, Values, compare
 from .sidecar import find_sidecar
 from .sources import RUNTIME, CodeCopies
-from .values import dump_json, sign
+from .values import dump_json, pickled_call
 
 if TYPE_CHECKING:
     from .app import Definition
@@ -162,7 +162,7 @@ class _Plan:
         if not self.definition.needs.latest_volumes() or serving.asgi or (serving.min_replicas and not self._is_run):
             return
         try:
-            route.request("PUT", "/expire", token, dump_json({"signature": sign(route.key() or "", "expire", route.name)}))
+            route.request("PUT", "/expire", token, dump_json(pickled_call(route.key(), route.name, "/expire", None)))
         except Error:  # as without the function's token
             commit(route, "app.reload")
 
@@ -285,7 +285,7 @@ class Run:
         started = _start(client, plans, temporary=True)
         for plan, about in zip(plans, started, strict=True):
             route = routes[plan.name] = Route(plan.name, cluster, about["url"] if cluster.is_own else client.forward(plan.name), key)
-            route.unfetched = set()
+            route.store, route.unfetched = self._values, set()
             plan.expire_trial(route)
             self._started[plan.definition.deployed_name] = plan, route
 
@@ -295,12 +295,6 @@ class Run:
                 if definition.deployed_name not in self._started:
                     self.start([definition])
         return self._started[definition.deployed_name][1]
-
-    def values_for(self, definition: Definition) -> Mapping[str, str]:
-        return self._values.entries_for_call(self.route_of(definition).name)
-
-    def follow(self, definition: Definition, arguments: Sequence[Any]) -> bool:
-        return self._values.follow(self.route_of(definition).name, arguments)
 
     def routes_of(self, name: str) -> list[Route]:
         """Returns those of a definition and of its variants."""

@@ -87,6 +87,14 @@ class Execution:
         """Returns True for only one of its end and its timeout."""
         return self._claimed.acquire(blocking=False)
 
+    def settle(self, values: list[Any], error: BaseException | None, is_void: bool) -> list[Work]:
+        """Returns the calls, unless their timeout has ended them. With `is_void`, they get no outcome."""
+        if not self.claim():
+            return []
+        for work, value in () if is_void else zip(self.batch, values, strict=True):
+            work.settle(value, error)
+        return self.batch
+
     def interrupt(self, spares_thread: bool = False) -> None:
         """Only the first time has an effect, so that the function can clean up. A thread notices it when it next runs Python."""
         with self._mutex:
@@ -142,7 +150,9 @@ class Execution:
             results = self._call(function, ([each.args[0] for each in self.batch],), {})
             if isinstance(results, Mapping) or hasattr(results, "columns"):  # iterating would give its keys or columns
                 raise TypeError(f"{work.handler.name} must return a list with a result for each item, not a {type(results).__name__}")
-            return list(results)
+            if len(values := list(results)) != len(self.batch):
+                raise RuntimeError(f"{work.handler.name} has returned {len(values)} results for a batch of {len(self.batch)}")
+            return values
         value = self._call(function, work.args, work.kwargs)
         if inspect.isgenerator(value):
             value = self._call(self._drain, (work, value), {})

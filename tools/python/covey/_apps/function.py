@@ -14,13 +14,15 @@ from . import context, host, mapping, stored_calls
 from .channel import Channel
 from .cluster import is_replica, shared_cluster
 from .commits import commit, commit_calls
-from .loading import main_name
 from .options import POLICY_OPTIONS, REPLICA_OPTIONS, Policy, check_count
 from .outcomes import NAME, SpawnedCall, token_of, value_of
 from .routes import Route, Stopper, can_ask_daemons, listed_apps
-from .targets import Target, _Deployed
-from .values import dump_json, dump_pickle, sign
+from .targets import _Deployed
+from .values import dump_json, pickled_call
 from .work import Overrides
+
+if TYPE_CHECKING:
+    from .app import Definition
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -38,7 +40,7 @@ class Function(Generic[P, R]):
 
     _has_own_env = False
 
-    def __init__(self, name: str, target: Target, local: Callable[..., Any] | None) -> None:
+    def __init__(self, name: str, target: "Definition | _Deployed", local: Callable[..., Any] | None) -> None:
         if local is not None:
             functools.update_wrapper(self, local, updated=())
         self._name, self._target, self._local = name, target, local
@@ -80,9 +82,9 @@ class Function(Generic[P, R]):
 
     def _context(self, args: tuple[Any, ...], kwargs: Mapping[str, Any], waits: bool = True) -> Overrides:
         """Belongs on the caller's thread. It also starts a variant."""
-        overrides = Overrides(self._overrides)
-        self._target.follow((*args, *kwargs.values(), self._parameters))
-        if found := context.for_call(self._target.route().name, self._target.values(), waits):
+        route, overrides = self._target.route(), Overrides(self._overrides)
+        values = route.store.entries_for_call(route.name, (*args, *kwargs.values(), self._parameters)) if route.store else None
+        if found := context.for_call(route.name, values, waits):
             overrides.context = found
         return overrides
 
@@ -90,9 +92,7 @@ class Function(Generic[P, R]):
         key = route.key() if self._target.is_python else None
         if key or (self._target.is_python and self._target.token()):
             more = (overrides, self._parameters) if overrides or overrides.context or self._parameters else ()
-            text, main = dump_pickle((args, kwargs, *more), f"the arguments of {self._name}"), main_name()
-            signature = sign(key, "call", route.name, self._name, main, text) if key else None
-            return {"function": self._name, "main": main, "pickle": text, "signature": signature}
+            return pickled_call(key, route.name, self._name, (args, kwargs, *more))
         if kwargs:
             raise TypeError(f"{self._name} is called with JSON, so it takes no keyword arguments")
         if self._parameters or self._overrides.keys() - {"retries"}:
@@ -147,7 +147,7 @@ class Function(Generic[P, R]):
             nonlocal overrides
             route = self._target.route()
             try:
-                overrides = self._context((), {}) if self._target.follow(args) else overrides
+                overrides = self._context((), {}) if route.store and route.store.follow(route.name, args) else overrides
                 request = self._encode(route, args, common, overrides)
                 return functools.partial(call, route, dump_json(request | then if self._target.is_python else request))
             except Exception as error:  # noqa: BLE001

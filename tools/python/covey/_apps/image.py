@@ -106,9 +106,6 @@ class Image:
         text = f"FROM {'' if has_registry else 'docker.io/'}{self._base}\nRUN apt-get update && {install} && rm -rf /var/lib/apt/lists/*\n"
         return _cached("containerfiles/{}/Containerfile", text)
 
-    def _flags(self) -> list[str]:
-        return [f"--{name}={value}" for name, value in self._options().items()]
-
     def _options(self) -> Options:
         options: Options = {"image": self._source()} if self._base else {}
         if self._requirements:

@@ -61,9 +61,9 @@ class Needs:
         if not isinstance(self.image, Image):
             raise TypeError(f"image must be a covey.Image, not {self.image!r}")
         limits = {"cpus": 1024, "gpus": 1024, "memory_mib": 1 << 30}
-        self.counts = {name: check_count(name, given[name], 0, limit) for name, limit in limits.items()}
+        self.counts = {name: check_count(name, given.get(name, 0), 0, limit) for name, limit in limits.items()}
         self.secrets = [each if isinstance(each, str) else each.name for each in check_list("secrets", given["secrets"], (str, Secret))]
-        self.files = [os.fspath(each) for each in check_list("files", given["files"], (str, os.PathLike))]
+        self.files = [os.fspath(each) for each in check_list("files", given.get("files", ()), (str, os.PathLike))]
         volumes = check_mapping("volumes", given["volumes"], (str, Volume))
         self.volumes = {path: each if isinstance(each, str) else each.name for path, each in volumes.items()}
         for path, name in self.volumes.items():
@@ -71,8 +71,8 @@ class Needs:
                 example = '{"/cache": "models", "/data:ro": "photos"}'
                 raise ValueError(f"volumes maps folders to names, as in {example}, not {path!r} to {name!r}")
         self.pairs = {
-            "resource": check_mapping("resources", given["resources"], (int,)),
-            "where": check_mapping("where", given["where"], (str,)),
+            "resource": check_mapping("resources", given.get("resources"), (int,)),
+            "where": check_mapping("where", given.get("where"), (str,)),
             "env": self.image._variables | check_mapping("env", given["env"], (str,)),
         }
         if (model := given.get("gpu_model")) is not None:
@@ -139,29 +139,25 @@ class Policy:
         return min(self.retry_delay * (1 << min(attempt, 30)), _MAX_RETRY_DELAY_S)
 
 
-POLICY_OPTIONS = tuple(each.name for each in dataclasses.fields(Policy))
-REPLICA_OPTIONS = ("cpus", "gpus", "gpu_model", "memory_mib", "resources", "where", "env", "secrets", "max_replicas", "concurrency")
-
-
 @dataclasses.dataclass
 class Serving:
     """The other options of `App.function`. Raises TypeError or ValueError."""
 
-    min_replicas: int
-    max_replicas: int | None
-    concurrency: int
-    idle_timeout: float
-    start_timeout: float
-    max_instances: int
-    listen: int | str | None
-    token_secret: str | None
-    allow_unauthenticated: bool
-    asgi: bool
-    wsgi: bool
-    schedule: str | None
-    zone: str | None
-    server: bool | int
-    disposable_files: bool
+    min_replicas: int = 0
+    max_replicas: int | None = None
+    concurrency: int = 1
+    idle_timeout: float = 60
+    start_timeout: float = 600
+    max_instances: int = 4
+    listen: int | str | None = None
+    token_secret: str | None = None
+    allow_unauthenticated: bool = False
+    asgi: bool = False
+    wsgi: bool = False
+    schedule: str | None = None
+    zone: str | None = None
+    server: bool | int = False
+    disposable_files: bool = False
 
     def __post_init__(self) -> None:
         minimum = max(check_count("min_replicas", self.min_replicas, 0, 256), 1)
@@ -191,3 +187,9 @@ class Serving:
             raise ValueError("zone needs schedule")
         if self.schedule is not None and self.asgi:
             raise ValueError("an ASGI app or a server cannot have a schedule")
+
+
+POLICY_OPTIONS, SERVING_OPTIONS = (tuple(each.name for each in dataclasses.fields(kind)) for kind in (Policy, Serving))
+_OF_PROCESSES = ("cpus", "gpus", "gpu_model", "memory_mib", "resources", "where", "env", "secrets")
+REPLICA_OPTIONS = (*_OF_PROCESSES, "max_replicas", "concurrency")
+OPTIONS = ("name", "image", "volumes", "files", *_OF_PROCESSES, *SERVING_OPTIONS, *POLICY_OPTIONS)

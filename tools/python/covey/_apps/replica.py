@@ -24,7 +24,7 @@ from .loading import describe, load_module
 from .open_files import flush_files
 from .output import Output
 from .received import Received, reseed
-from .server import Server, Service
+from .server import Server
 from .sidecar import sidecar
 from .spawned import SpawnedCalls
 from .variables import fingerprint_of, read
@@ -66,26 +66,25 @@ def _serve_asgi(definition: Definition) -> None:
     uvicorn.run(application, host="127.0.0.1", port=int(os.environ["PORT"]), log_level="warning", **more)
 
 
-def _web_server(service: Service, loop: Loop) -> Server:
+def _server_class(is_web: bool) -> type[Server]:
+    if not is_web:
+        return Server
     try:
         from .web import WebServer
     except ImportError as error:
         sys.exit(f"a web endpoint needs FastAPI and uvicorn ({error}); run `pip install 'covey[web]'`, or give the function an image")
-    return WebServer(int(os.environ["PORT"]), service, loop)
+    return WebServer
 
 
-def _serve(definition: Definition, app: str, output: Output | None, received: Received | None) -> None:
-    serving, loop, is_run = definition.serving, Loop(), received is not None
+def _serve(definition: Definition, output: Output | None, received: Received | None) -> None:
+    serving, loop = definition.serving, Loop()
     instances = Instances(definition.value, serving.max_instances, loop.finish) if definition.is_class else None
     if serving.replicas > 1:
         reseed()  # after the constructor, whose model must be the same in all
     workers = Workers(serving.concurrency, loop, instances, serving.start_timeout, received)
     calls = Calls(definition.handlers(), workers, definition.policy)
-    spawned = SpawnedCalls(calls, workers, definition.slots, output if is_run else None)
-    paths = {name: definition.web_path(name) for name in calls.handlers if serving.listen is not None}
-    follows_volumes = bool(definition.needs.latest_volumes()) and serving.min_replicas == 0
-    service = Service(app, calls, workers, spawned, output, paths, definition.capacity(), serving.replicas > 1, is_run, follows_volumes)
-    server = _web_server(service, loop) if paths else Server(int(os.environ["PORT"]), service)
+    spawned = SpawnedCalls(calls, definition.slots, output if received is not None else None)
+    server = _server_class(is_web=serving.listen is not None)(definition, calls, spawned, output)
     threading.Thread(target=server.serve, daemon=True).start()
 
     def close() -> None:
@@ -157,7 +156,7 @@ def _run_replica(is_run: bool, module: str, file: str, app: str, name: str, pref
         elif serving.asgi:
             _serve_asgi(definition)
         else:
-            _serve(definition, start["name"], output, received)
+            _serve(definition, output, received)
     finally:
         if output is not None:
             output.close()

@@ -12,11 +12,14 @@ import threading
 import time
 import urllib.parse
 from collections.abc import Callable, Iterator
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from .._exceptions import CodeMismatchError, Error, ObjectLostError, ResourceError, TimedOutError, WorkerLostError
 from .._peerd import find_peerd
 from .cluster import Cluster, has_login, shared_cluster
+
+if TYPE_CHECKING:
+    from .script_values import Store
 
 TOKEN_SECRET = "COVEY_HTTP_TOKEN"
 KEY_SECRET = "COVEY_FUNCTIONS_KEY"  # with which the owner's programs sign pickles
@@ -107,6 +110,7 @@ class Route:
         self.name, self.began = name, time.monotonic()
         self.reported_losses: set[str] = set()
         self.is_waking = False  # a daemon has stored its latest spawned call
+        self.store: Store | None = None  # in the script of a run
         self.unfetched: set[str] | None = None  # in a run, the handles of spawned calls whose end nobody has seen
         self.has_lost_replica, self.committed_at = False, 0.0
         self.written: dict[str, float] = {}  # by volume, when a call that may have written it has last answered
@@ -209,7 +213,8 @@ class Route:
             self._idle.append((link, time.monotonic()))
         else:
             link.close()
-        return response.status, data, _is_overload(response)
+        is_overload = response.status == 429 or (response.status == 503 and response.getheader("Covey-Error") == "overloaded")
+        return response.status, data, is_overload
 
     def request(self, verb: str, path: str, token: str, body: bytes | None = None, stopper: Stopper | None = None) -> Any:
         """Returns the JSON of a successful answer. Only POST is not repeated once it may have arrived."""
@@ -267,12 +272,6 @@ class Route:
         with contextlib.suppress(Error):
             lines = (self._cluster or Cluster()).app_log(self.name).splitlines() if self._cluster or can_ask_daemons() else []
         return "\nits last output:\n" + "\n".join(lines[-20:]) if lines else ""
-
-
-def _is_overload(response: http.client.HTTPResponse) -> bool:
-    if response.status != 503:
-        return response.status == 429
-    return response.getheader("Covey-Error") == "overloaded"
 
 
 def _cause_of(status: int, data: bytes) -> str:

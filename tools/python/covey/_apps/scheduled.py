@@ -6,12 +6,12 @@ import time
 from .._exceptions import Error
 from .periods import MINUTE_S
 from .routes import route_to, token_in
-from .values import dump_json, dump_pickle, sign
+from .values import dump_json, pickled_call
 
 
 def _call(app: str, name: str, retries: int, token: str) -> int:
-    route, text = route_to(app), dump_pickle(((), {}), "no arguments")
-    body = dump_json({"function": name, "main": "", "pickle": text, "signature": sign(route.key() or "", "call", app, name, "", text)})
+    route = route_to(app)
+    body = dump_json(pickled_call(route.key(), app, name, ((), {})))
     outcome = route.call(f"/call?fired={time.time_ns() // 1_000_000}", token, body, retries)
     if outcome["status"] != 200:
         print(outcome.get("traceback", outcome["value"]), file=sys.stderr)

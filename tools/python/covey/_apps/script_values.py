@@ -189,10 +189,10 @@ class Store:
         with self._mutex:
             return self._values[app].follow(arguments)
 
-    def entries_for_call(self, app: str) -> dict[str, str]:
+    def entries_for_call(self, app: str, arguments: Sequence[Any]) -> dict[str, str]:
         """Returns those that have changed since the start. The functions that it calls use no value that it does not."""
         with self._mutex:
-            if not self._values[app].is_current():
+            if self._values[app].follow(arguments) or not self._values[app].is_current():
                 self._changed = {each: key for each in self._values if (key := self._publish(each)) not in self._first[each]}
             return self._changed
 

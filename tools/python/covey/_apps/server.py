@@ -2,7 +2,6 @@
 
 import array
 import contextlib
-import copy
 import dataclasses
 import http.server
 import json
@@ -16,16 +15,17 @@ import time
 from collections.abc import Callable
 from typing import Any
 
+from .._exceptions import Error
 from . import app_state, host, stored_calls
+from .app import Definition
 from .calls import Calls, Refusal, check_ended
 from .channel import Channel
 from .commits import describe_writes
 from .output import Output
 from .routes import KEY_SECRET, is_readable, token_in
 from .spawned import SpawnedCalls
-from .values import MAX_BODY_BYTES, dump_pickle, is_same_secret, sign
+from .values import MAX_BODY_BYTES, dump_pickle, is_same_secret, load_pickle, sign
 from .work import Work
-from .workers import Workers
 
 TOO_LARGE = "the request must not exceed 64 MiB; pass large data through a volume"
 _POLL_S = 0.05
@@ -33,24 +33,6 @@ _HOLD_S = 1
 _DRAIN_S = 3600
 _SO_ATTACH_FILTER = 26
 _DROP_SYN = ((0x30, 0, 0, 13), (0x45, 0, 1, 2), (0x06, 0, 0, 0), (0x06, 0, 0, 0xFFFFFFFF))  # classic BPF, on the flags of a TCP header
-
-
-@dataclasses.dataclass
-class Service:
-    """What a replica serves. `paths` has the path of each function that is a web endpoint."""
-
-    app: str
-    calls: Calls
-    workers: Workers
-    spawned: SpawnedCalls
-    output: Output | None
-    paths: dict[str, str]
-    capacity: int
-    has_siblings: bool
-    is_run: bool
-    follows_volumes: bool  # each firing of its schedule needs their latest version
-    key: str = dataclasses.field(default_factory=lambda: os.environ[KEY_SECRET])
-    token: str = dataclasses.field(default_factory=token_in)
 
 
 def _refuse_constant(name: str) -> None:
@@ -76,115 +58,110 @@ class Request:
         raise NotImplementedError
 
     def answer(self, read_body: Callable[[], bytes]) -> None:
-        service = self.server.service
         path, _, query = self.path.partition("?")
         try:
             try:
                 body = json.loads(read_body() or b"{}", parse_constant=_refuse_constant)
             except (ValueError, RecursionError) as error:
                 raise Refusal(400, f"the body is not JSON: {error}") from None
-            if path.startswith((f"/covey/{service.app}/", f"/covey/{service.app.partition('.')[0]}/")):
+            if path.startswith((f"/covey/{host.this.app}/", f"/covey/{host.this.app.partition('.')[0]}/")):
                 self._answer_caller(path.split("/")[3:], query, body)
             elif path == "/v2/health/ready":
                 self.send_json(200, {"ready": True})
             else:
-                raise Refusal(404, f"there is no such route; the app has: {' '.join(service.paths.values()) or 'none for the web'}")
+                raise Refusal(404, f"there is no such route; the app has: {' '.join(self.server.paths.values()) or 'none for the web'}")
         except Refusal as refusal:
             if refusal.status not in (423, 429) and "X-Forwarded-For" in self.headers:  # the others are part of normal operation
                 host.log(f"{self.command} {path!r:.200} was refused with status {refusal.status}: {str(refusal)!r:.1000}")
             self.send_json(refusal.status, {"error": str(refusal)})
 
     def _answer_caller(self, parts: list[str], query: str, body: Any) -> None:
-        service = self.server.service
-        if service.token and not self._has_token():  # other users of this machine can go round the gateway
+        server, is_run = self.server, bool(host.this.run_prefix)
+        if server.token and not self._has_token():  # other users of this machine can go round the gateway
             raise Refusal(401, "the request needs the app's token as `Authorization: Bearer TOKEN`")
         match self.command, parts:
             case "POST", ["call"] if fired := re.fullmatch("fired=([0-9]{1,18})", query):
-                self._run_firing(body, int(fired[1]))
+                self._run_firing(self._checked(body), int(fired[1]))
             case (("POST" | "PUT"), ["call"]):
-                call = self._admitted(body)
-                is_pickled, then = "pickle" in call, str(body.get("then"))
-                self._run_call(
-                    lambda: service.calls.prepare(call if is_pickled else copy.deepcopy(call)), service.is_run and is_pickled, then
-                )
+                call = self._admitted(self._checked(body, takes_json=True))
+                self._run_call(lambda: server.calls.prepare(call), is_run and "pickle" in call, str(body.get("then")))
             case "POST", ["stream"]:
-                self._run_stream(self._admitted(body))
+                self._run_stream(self._admitted(self._checked(body)), is_run)
             case "POST", ["state"]:
-                text = str(body.get("request")) if isinstance(body, dict) else ""
-                if not text or not is_same_secret(body.get("signature"), sign(service.key, "state", service.app, text)):
-                    raise Refusal(403, "only the owner may use the app's queues and dictionaries")
-                self.send_json(200, app_state.answer_script(service.key, json.loads(text)))
+                self.send_json(200, self._signed(self._use_state(*load_pickle(self._checked(body)["pickle"]))))
             case "PUT", ["expire"]:
-                if not isinstance(body, dict) or not is_same_secret(body.get("signature"), sign(service.key, "expire", service.app)):
-                    raise Refusal(403, "only the owner may end a replica")
-                self.server.is_expired = True
+                self._checked(body)
+                server.is_expired = True
                 self.send_json(200, None)
             case "GET", ["about"]:
-                self.send_json(200, {"capacity": service.capacity, "paths": service.paths})
+                self.send_json(200, {"capacity": server.definition.capacity(), "paths": server.paths})
             case "GET", ["hold"]:
                 time.sleep(_HOLD_S if query == "load=true" else 0)
                 self.send_json(200, None)
             case "GET", ["drain"]:
                 if "X-Forwarded-For" in self.headers:
                     raise Refusal(403, "only the replica's daemon may drain it")
-                self.send_json(200, service.spawned.request("drain"))
+                self.send_json(200, server.spawned.request("drain"))
             case "PUT", ["spawn", key]:
-                self.send_json(200, service.spawned.add(key, self._admitted(body)))
+                self.send_json(200, server.spawned.add(key, self._admitted(self._checked(body, takes_json=True))))
             case "GET", ["calls", handle]:
-                outcome = service.spawned.wait(handle)
+                outcome = server.spawned.wait(handle)
                 self.send_json(200, outcome and self._signed(outcome))
             case "GET", ["calls", handle, "done"]:
-                self.send_json(200, service.spawned.request("done", handle))
+                self.send_json(200, server.spawned.request("done", handle))
             case "DELETE", ["calls", handle]:
-                self.send_json(200, service.spawned.request("cancel", handle))
+                self.send_json(200, server.spawned.request("cancel", handle))
             case _:
                 raise Refusal(404, "there is no such route")
 
     def _has_token(self) -> bool:
-        token = self.server.service.token
-        return bool(token) and is_same_secret(self.headers.get("Authorization"), f"Bearer {token}")
+        return bool(self.server.token) and is_same_secret(self.headers.get("Authorization"), f"Bearer {self.server.token}")
 
-    def _checked(self, body: Any) -> dict[str, Any]:
+    def _checked(self, body: Any, takes_json: bool = False) -> dict[str, Any]:
         """Returns the call in a body. Loading a pickle runs code, so it needs the owner's signature or the app's token."""
-        service = self.server.service
         if not isinstance(body, dict):
             raise Refusal(400, 'the body must be an object with "function" and "arguments"')
-        if "pickle" not in body:
-            if not service.paths and not self._has_token():
+        if takes_json and "pickle" not in body:
+            if not self.server.paths and not self._has_token():
                 raise Refusal(401, "a call needs the owner's login; for other callers, deploy the function with token_secret or listen")
             return {"function": body.get("function"), "arguments": body.get("arguments")}
         call = {name: str(body.get(name, "")) for name in ("function", "main", "pickle")}
-        if not self._has_token() and not is_same_secret(body.get("signature"), sign(service.key, "call", service.app, *call.values())):
-            raise Refusal(403, "pickles are accepted only with the owner's login or the app's token; others send JSON")
+        is_allowed = self._has_token() or is_same_secret(body.get("signature"), sign(self.server.key, "call", host.this.app, *call.values()))
+        if not is_allowed or not call["pickle"]:
+            raise Refusal(403, "this needs a pickle, which is accepted only with the owner's login or the app's token")
         return call
 
-    def _admitted(self, body: Any) -> dict[str, Any]:
-        """Returns the call in a body, unless it must go to a new replica, which has the latest volumes."""
-        call = self._checked(body)
-        if self.server.is_retiring or (self.server.is_expired and not self.server.service.workers.has_had_work):
+    def _admitted(self, call: dict[str, Any]) -> dict[str, Any]:
+        """Returns the call, unless it must go to a new replica, which has the latest volumes."""
+        if self.server.is_retiring or (self.server.is_expired and not self.server.calls.workers.has_had_work):
             self.server.retire()
             raise Refusal(429, "the replica is ending; repeat the call")
         return call
 
     def _signed(self, outcome: dict[str, Any]) -> dict[str, Any]:
-        return outcome | {"signature": sign(self.server.service.key, "outcome", outcome["pickle"])} if "pickle" in outcome else outcome
+        return outcome | {"signature": sign(self.server.key, "outcome", outcome["pickle"])} if "pickle" in outcome else outcome
+
+    def _use_state(self, kind: str, place: list[Any], *request: Any) -> dict[str, Any]:
+        """Returns the outcome of a script's request for a queue or dictionary. It does not wait for the function's calls."""
+        try:
+            return self.server.calls.pickled(kind, app_state.request_here(kind, [app_state.location(), *place], *request), None)
+        except Error as error:
+            return self.server.calls.pickled(kind, None, error)
 
     @staticmethod
     def _writes_since(began: float) -> dict[str, Any]:
         """Unlike a spawned call's, these files are only with this daemon so far."""
         return describe_writes(began) | ({"writes": host.daemon_identity()} if host.this.written_volumes else {})
 
-    def _run_firing(self, body: Any, fired_ms: int) -> None:
+    def _run_firing(self, call: dict[str, Any], fired_ms: int) -> None:
         """Runs the call of a schedule's job, which takes the output and an exit code, but no result."""
-        service = self.server.service
-        if "pickle" not in self._checked(body):
-            raise Refusal(403, "only the owner's schedule gets the output of a call")
-        if service.follows_volumes and 1000 * host.this.loaded_at < fired_ms:
-            self.server.retire()
-        call = self._admitted(body)
+        server, definition = self.server, self.server.definition
+        if definition.needs.latest_volumes() and not definition.serving.min_replicas and 1000 * host.this.loaded_at < fired_ms:
+            server.retire()
+        self._admitted(call)
 
         def prepare() -> Work:
-            work = service.calls.prepare(call)
+            work = server.calls.prepare(call)
             encode = work.encode
 
             def without_result(_: Any, error: BaseException | None) -> dict[str, Any]:
@@ -195,25 +172,23 @@ class Request:
             work.encode = without_result
             return work
 
-        if service.output is not None:
-            service.output.take()  # that of earlier calls
+        if server.output is not None:
+            server.output.take()  # that of earlier calls
         self._run_call(prepare, True, "commit")
 
-    def _run_stream(self, call: dict[str, Any]) -> None:
-        service, began = self.server.service, time.monotonic()
-        if "pickle" not in call:
-            raise Refusal(403, "a stream has pickles, which need the owner's login or the app's token")
+    def _run_stream(self, call: dict[str, Any], sends_output: bool) -> None:
+        calls, began = self.server.calls, time.monotonic()
 
         def encode_item(item: Any) -> bytes:
             outcome = {"status": 200, "pickle": dump_pickle(item, "an item")} | self._writes_since(began)
             return json.dumps([0, self._signed(outcome)]).encode() + b"\n"
 
-        self._run_call(lambda: dataclasses.replace(service.calls.prepare(call), items=Channel(), encode_item=encode_item), service.is_run)
+        self._run_call(lambda: dataclasses.replace(calls.prepare(call), items=Channel(), encode_item=encode_item), sends_output)
 
     def _run_call(self, prepare: Callable[[], Work], sends_output: bool, then: str = "") -> None:
         """The replica's output and a generator's items precede the outcome, as lines of JSON. `then` is "commit", "flush" or other."""
-        service, began = self.server.service, time.monotonic()
-        output = service.output if sends_output else None
+        calls, began = self.server.calls, time.monotonic()
+        output = self.server.output if sends_output else None
         is_streaming = False
 
         def send_chunk(data: bytes) -> None:
@@ -226,16 +201,16 @@ class Request:
                 raise ConnectionAbortedError
             # The gateway may have a free replica by now. Waiting here first lets the call count as load.
             is_late = time.monotonic() - work.arrived > _HOLD_S + work.handler.max_wait
-            if is_first and is_late and service.has_siblings and service.workers.withdraw(work):
+            if is_first and is_late and self.server.definition.serving.replicas > 1 and calls.workers.withdraw(work):
                 raise Refusal(429, "the replica is busy; repeat the call")
             if output is not None and work.is_started and (text := output.take()):
                 send_chunk(text)
 
-        work = service.calls.run(prepare, poll, lambda items: send_chunk(b"".join([output.take() if output else b"", *items])))
+        work = calls.run(prepare, poll, lambda items: send_chunk(b"".join([output.take() if output else b"", *items])))
         if is_streaming and work.outcome is None:
             raise ConnectionAbortedError
         if then in ("commit", "flush") and work.outcome is not None:
-            service.calls.commit(work, only_flushes=then == "flush")
+            calls.commit(work, only_flushes=then == "flush")
         outcome = self._signed(check_ended(work))
         if "pickle" in outcome:
             outcome |= stored_calls.hand_over() | self._writes_since(began)
@@ -300,9 +275,11 @@ class Server(socketserver.ThreadingTCPServer):
     allow_reuse_address = daemon_threads = True
     request_queue_size = 4096
 
-    def __init__(self, port: int, service: Service) -> None:
-        super().__init__(("127.0.0.1", port), _Direct)
-        self.service = service
+    def __init__(self, definition: Definition, calls: Calls, spawned: SpawnedCalls, output: Output | None) -> None:
+        super().__init__(("127.0.0.1", int(os.environ["PORT"])), _Direct)
+        self.definition, self.calls, self.spawned, self.output = definition, calls, spawned, output
+        self.paths = {name: definition.web_path(name) for name in calls.handlers if definition.serving.listen is not None}
+        self.key, self.token = os.environ[KEY_SECRET], token_in()
         self.is_expired = self.is_retiring = False
         self._alarm, self._ring = os.pipe()
         self._open: set[Any] = set()
@@ -330,7 +307,7 @@ class Server(socketserver.ThreadingTCPServer):
         give_up = time.monotonic() + _DRAIN_S
         while (self._has_spawned_calls() or self.has_connections()) and time.monotonic() < give_up:
             time.sleep(_POLL_S)
-        self.service.workers.stop()
+        self.calls.workers.stop()
 
     def _stop_listening(self) -> None:
         """Closing would reset the connections in the backlog, and lose their calls. So it first lets no more in, and accepts those."""
@@ -344,7 +321,7 @@ class Server(socketserver.ThreadingTCPServer):
 
     def _has_spawned_calls(self) -> bool:
         try:
-            self.service.spawned.request("drain")
+            self.spawned.request("drain")
         except Refusal as refusal:
             return refusal.status == 423
         return False

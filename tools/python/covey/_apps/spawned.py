@@ -3,7 +3,6 @@
 A call with JSON is stored as in C++. One with a pickle is stored as a call of "NAME:pickle", whose result is Python's whole outcome.
 """
 
-import copy
 import json
 import os
 import sys
@@ -18,7 +17,6 @@ from .calls import Calls, Refusal, outcome_of
 from .commits import describe_writes
 from .output import Output
 from .sidecar import sidecar, values_of
-from .workers import Workers
 
 _PICKLE = "pickle"
 _MAX_OUTPUT_BYTES = 1 << 20
@@ -38,9 +36,8 @@ def _exact(value: Any) -> str:
 class SpawnedCalls:
     """Runs up to `slots` calls at a time. Its methods raise Refusal. Thread-safe."""
 
-    def __init__(self, calls: Calls, workers: Workers, slots: int, output: Output | None) -> None:
-        self._output = output
-        self._calls, self._workers, self._sidecar = calls, workers, sidecar()
+    def __init__(self, calls: Calls, slots: int, output: Output | None) -> None:
+        self._calls, self._output, self._sidecar = calls, output, sidecar()
         functions = dict.fromkeys(calls.handlers, "") | {f"{name}:{_PICKLE}": _PICKLE for name in calls.handlers}
         self._running = self._sidecar.start("calls.run", slots, json.dumps(functions))
         values_of(self._running.next())
@@ -80,7 +77,7 @@ class SpawnedCalls:
                 threading.Thread(target=self._answer, args=message[1:], daemon=True).start()
             elif dropped := self._dropped.get(message[1]):
                 dropped.set()
-        if not self._workers.is_stopping:
+        if not self._calls.workers.is_stopping:
             print(f"covey: the replica ends, because {message[-1].decode(errors='replace')}", file=sys.stderr, flush=True)
             os._exit(1)
 
@@ -109,7 +106,7 @@ class SpawnedCalls:
 
         began = time.monotonic()
         try:
-            work = self._calls.run(lambda: self._calls.prepare(copy.deepcopy(call)), poll)
+            work = self._calls.run(lambda: self._calls.prepare(call), poll)
         except Interrupted:
             return None
         if work.outcome is None:

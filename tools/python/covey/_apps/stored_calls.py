@@ -14,7 +14,6 @@ from .values import sign
 
 PATIENCE_S = 1.0  # a running replica answers, and a gateway refuses, within this time
 _MAX_BYTES = 7 << 20
-_MAX_UNFETCHED = 100_000
 
 
 def ask_daemon(route: Route, **request: str) -> Any:
@@ -69,21 +68,17 @@ def remember(route: Route, handle: str) -> None:
     """In a run, the script waits for the calls that nobody has waited for."""
     if route.unfetched is None and host.this.run_prefix and route.name.startswith(host.this.run_prefix):
         route.unfetched = set()
-    if route.unfetched is not None and len(route.unfetched) < _MAX_UNFETCHED:
+    if route.unfetched is not None:
         route.unfetched.add(handle)
-
-
-def _take_unfetched(route: Route) -> list[str]:
-    handles = []
-    with contextlib.suppress(KeyError):  # another thread has taken the last
-        while route.unfetched:
-            handles.append(route.unfetched.pop())
-    return handles
 
 
 def hand_over() -> dict[str, list[str]]:
     """In a replica: returns the field of an outcome with which its caller remembers those calls instead."""
-    calls = [f"{route.name}/{handle}" for route in list(routes.values()) for handle in _take_unfetched(route)]
+    calls = []
+    for route in list(routes.values()):
+        with contextlib.suppress(KeyError):  # another thread has taken the last
+            while route.unfetched:
+                calls.append(f"{route.name}/{route.unfetched.pop()}")
     return {"spawned": calls} if calls else {}
 
 

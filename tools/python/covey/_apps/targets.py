@@ -1,24 +1,10 @@
-"""Where the calls of a function go: to its definition in app.py, or to a deployed app."""
+"""Where the calls of a deployed function go. Those of a decorated one go to its `Definition`, which has the same methods."""
 
-from collections.abc import Mapping, Sequence
-from typing import Any, Protocol
+from collections.abc import Mapping
+from typing import Any, NoReturn
 
 from .._exceptions import CodeMismatchError, Error
 from .routes import Route, route_to
-
-
-class Target(Protocol):
-    is_python: bool
-    retries: int
-
-    def route(self) -> Route: ...
-    def all_routes(self) -> list[Route]: ...  # with those of its variants
-    def values(self) -> Mapping[str, str] | None: ...  # in the script of a run, the entries for a call
-    def follow(self, arguments: Sequence[Any]) -> bool: ...  # whether their code adds to those
-    def token(self) -> str: ...
-    def capacity(self) -> int: ...
-    def web_path(self, name: str) -> str: ...
-    def variant(self, options: Mapping[str, Any]) -> "Target": ...
 
 
 class _Deployed:
@@ -32,19 +18,13 @@ class _Deployed:
     def token(self) -> str:
         return self._token
 
-    def values(self) -> None:
-        return None
-
-    def follow(self, arguments: Sequence[Any]) -> bool:
-        return False
-
     def route(self) -> Route:
         return route_to(self._app)
 
     def all_routes(self) -> list[Route]:
         return [self.route()]
 
-    def variant(self, options: Mapping[str, Any]) -> Target:
+    def variant(self, options: Mapping[str, Any]) -> NoReturn:
         raise TypeError(f"the {min(options)} of a deployed function cannot be overridden; deploy a second function with that option")
 
     def capacity(self) -> int:

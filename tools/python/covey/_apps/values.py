@@ -2,8 +2,6 @@
 
 import base64
 import dataclasses
-import datetime
-import enum
 import hashlib
 import hmac
 import io
@@ -15,7 +13,7 @@ from typing import Any
 
 from .._devices import load_storage
 from .._running import pickle_exception
-from .conversion import plain
+from .conversion import find_pydantic, plain
 from .loading import main_name
 
 MAX_BYTES = 64 << 20
@@ -43,6 +41,12 @@ def _dump(value: object, what: str) -> bytes:
 
 def dump_pickle(value: object, what: str) -> str:
     return base64.b64encode(_dump(value, what)).decode()
+
+
+def pickled_call(key: str | None, app: str, function: str, value: object) -> dict[str, Any]:
+    """Returns the body of a request. Without the owner's key, it needs the app's token."""
+    fields = {"function": function, "main": main_name(), "pickle": dump_pickle(value, f"the arguments of {function}")}
+    return fields | {"signature": sign(key, "call", app, *fields.values()) if key else None}
 
 
 class _Unpickler(pickle.Unpickler):
@@ -93,19 +97,9 @@ def _json_form(value: Any) -> Any:
         return {field.name: getattr(value, field.name) for field in dataclasses.fields(value)}
     if hasattr(value, "tolist"):  # arrays and their scalars
         return plain(value)
-    if isinstance(value, enum.Enum):
-        return value.value
-    if isinstance(value, datetime.date | datetime.time):
-        return value.isoformat()
-    if isinstance(value, datetime.timedelta):
-        return value.total_seconds()
-    if isinstance(value, set | frozenset):
-        return list(value)
-    if isinstance(value, os.PathLike) or type(value).__module__ in ("uuid", "decimal"):
-        return str(value)
-    if hasattr(value, "model_dump"):  # pydantic
-        return value.model_dump(mode="json", by_alias=True)
-    raise TypeError(f"{type(value).__name__} has no JSON form")
+    if find_pydantic() is None:
+        raise TypeError(f"converting {type(value).__name__} to JSON needs pydantic 2; add it to the image, or install covey[web]")
+    return sys.modules["pydantic_core"].to_jsonable_python(value, by_alias=True, timedelta_mode="float")
 
 
 def dump_json(value: object) -> bytes:

@@ -24,13 +24,13 @@ from fastapi.responses import JSONResponse, Response, StreamingResponse
 from starlette.datastructures import Headers, QueryParams
 from starlette.exceptions import HTTPException
 
+from .app import Definition
 from .calls import Calls, Refusal, check_ended
 from .channel import Channel
 from .conversion import describe_errors, plain
-from .execution import Loop
 from .mapping import stream_async
 from .routes import Stopper
-from .server import TOO_LARGE, Request, Server, Service
+from .server import TOO_LARGE, Request, Server
 from .values import MAX_BODY_BYTES
 from .work import Handler, Work
 
@@ -227,14 +227,14 @@ class _Relayed(Request):
 class WebServer(Server):
     """Gives a connection to uvicorn at its first web request. That runs on the event loop of the user's coroutines."""
 
-    def __init__(self, port: int, service: Service, loop: Loop) -> None:
-        self._endpoints = {path: _Endpoint(service.calls, service.calls.find(name), path) for name, path in service.paths.items()}
-        self.loop, self._pool, state = loop, ThreadPoolExecutor(_MAX_THREADS), uvicorn.server.ServerState()
+    def __init__(self, definition: Definition, calls: Calls, *more: Any) -> None:
+        self._endpoints = {(path := definition.web_path(name)): _Endpoint(calls, each, path) for name, each in calls.handlers.items()}
+        self.loop, self._pool, state = calls.workers.loop, ThreadPoolExecutor(_MAX_THREADS), uvicorn.server.ServerState()
         config = uvicorn.Config(self._answer, interface="asgi3", ws="none", lifespan="off", log_level="warning", timeout_keep_alive=1 << 30)
         config.load()
         self._protocol = functools.partial(config.http_protocol_class, config=config, server_state=state, app_state={})
         self._passed_on = state.connections
-        super().__init__(port, service)
+        super().__init__(definition, calls, *more)
 
     def passes_on(self, connection: socket.socket) -> bool:
         async def connect(own: socket.socket) -> None:

@@ -37,7 +37,7 @@ class Workers:
     def __init__(
         self, concurrency: int, loop: Loop, instances: Instances | None, start_timeout: float, received: Received | None = None
     ) -> None:
-        self._concurrency, self._loop, self.instances = concurrency, loop, instances
+        self._concurrency, self.loop, self.instances = concurrency, loop, instances
         self._start_timeout, self._received = start_timeout, received
         self._waiting: collections.deque[Work] = collections.deque()
         self._changed = threading.Condition()
@@ -218,7 +218,7 @@ class Workers:
                         for each in batch:
                             self._waiting.remove(each)
                             each.is_started = True
-                        execution = self._executions[threading.get_ident()] = Execution(batch, self._loop)
+                        execution = self._executions[threading.get_ident()] = Execution(batch, self.loop)
                         return execution
                 self._changed.wait(left)
         return None
@@ -237,23 +237,8 @@ class Workers:
                         values = self._invoke(execution, getattr(instance, first.handler.name))
         except BaseException as error:  # noqa: BLE001
             self._check_gpus(has_failed=True)
-            if not execution.claim():
-                return []
-            if self.is_stopping or first.is_cancelled:
-                return batch
-            for each in batch:
-                each.settle(None, error)
-        else:
-            if not execution.claim():
-                return []
-            if execution.is_interrupted:  # it may have caught that, and returned a part of its work
-                return batch
-            for index, each in enumerate(batch):
-                if len(values) == len(batch):
-                    each.settle(values[index], None)
-                else:
-                    each.settle(None, RuntimeError(f"{first.handler.name} has returned {len(values)} results for a batch of {len(batch)}"))
-        return batch
+            return execution.settle([None] * len(batch), error, is_void=self.is_stopping or first.is_cancelled)
+        return execution.settle(values, None, is_void=execution.is_interrupted)  # it may have caught that, and done only a part of its work
 
     def _construct(self, execution: Execution, kind: type, choice: Choice) -> Any:
         self._deadlines.add(execution, self._start_timeout, f"the constructor of {kind.__name__}", "start_timeout")
