@@ -133,26 +133,20 @@ with app.run():
 
 
 def test_the_last_commit_of_a_replica_fails_a_later_scripts_commit_and_the_functions_removal():
-    def spoil(name):
-        [chunks] = Path().glob(f"state/**/volumes/{name}/chunks")
-        chunks.rename(chunks.with_name("moved"))
-        chunks.touch()
-        return chunks
-
-    other = APP.partition("@app")[2].replace("store", "other").replace('"vol"', '"second"')
-    deploy(write("app.py", f"{APP}@app{other}"))
-    for name in ("store", "other"):
-        covey.lookup("files", name).map(["a"])
-    chunks = spoil("vol")
-    os.kill(covey.lookup("files", "store").call("lost"), signal.SIGTERM)
+    deploy(write("app.py", APP))
+    store = covey.lookup("files", "store")
+    store.map(["a"])
+    [chunks] = Path().glob("state/**/volumes/vol/chunks")
+    moved = chunks.rename(chunks.with_name("moved"))
+    chunks.touch()
+    os.kill(store.call("lost"), signal.SIGTERM)
     until(lambda: "vol" in run(PEERD, "volume", "kept").stdout.split())
     chunks.unlink()
-    chunks.with_name("moved").rename(chunks)
+    moved.rename(chunks)
     errors = script("import covey; covey.lookup('files', 'store').commit()", code=1).stderr
     assert "covey.CommitError: app files.store: " in errors and "covey: warning" not in errors
-    spoil("second")
-    covey.lookup("files", "other").call("lost")
-    assert "the files of second are kept" in deploy(write("app.py", APP), code=1).stderr.rpartition("peerd: app files.other")[2]
+    errors = deploy(write("app.py", APP.replace("def store", "def other")), code=1).stderr
+    assert "peerd: app files.store: " in errors and "the files of vol are kept" in errors and list(apps()) == ["files.other"]
 
 
 def test_a_jobs_commit_that_is_not_confirmed_raises(monkeypatch):

@@ -336,6 +336,7 @@ class App:
             covey.DeploymentError: A secret is missing, an image cannot be built, or a function does not start or would see other values
                 than in this script. All keep their old builds. If only a schedule cannot be added, the new builds stay, and the
                 message says so.
+            covey.CommitError: All is deployed, but a volume lacks files that a removed function has written.
         """
         end_if_loading()
         from .deployment import deploy

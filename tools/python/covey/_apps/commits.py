@@ -13,6 +13,8 @@ from . import host
 from .context import note_write
 from .routes import Route, route_to, routes
 
+EARLIER_S = 3600  # so that a commit or removal also covers the calls of a script that has ended
+
 
 def describe_writes(began: float) -> dict[str, Any]:
     """In a replica: returns the field for the outcome of a call that has started at `began`, which has its nested calls' volumes too."""

@@ -18,7 +18,7 @@ from .._control_errors import Failure, error_for
 from .._exceptions import DeploymentError, Error
 from .app_state import running_apps
 from .cluster import Cluster
-from .commits import check_losses, commit, losses_with_hosts
+from .commits import EARLIER_S, check_losses, commit, losses_with_hosts
 from .image import Image
 from .options import STOP_GRACE_S, WEB_PACKAGES
 from .outcomes import await_unfetched
@@ -399,15 +399,16 @@ def _update_schedules(cluster: Cluster, plans: Sequence[_Plan], old_schedules: s
 
 def _remove_functions(cluster: Cluster, names: Sequence[str]) -> None:
     """Their calls finish first, as those of a replaced build do."""
-    give_up = time.monotonic() + _DRAIN_S
+    began = time.monotonic()
     for name in names:
         print(f"covey: removing {name}, which is no longer defined, once its calls have ended", file=sys.stderr, flush=True)
         running = cluster.functions().get(name, set())
         with contextlib.suppress(Error):  # its removal reports a failed commit
             cluster.commit("app.reload", name)  # each replica finishes its calls and ends, however many more arrive
-        while (running & cluster.functions().get(name, set()) or _count_spawned(cluster, name)) and time.monotonic() < give_up:
+        while (running & cluster.functions().get(name, set()) or _count_spawned(cluster, name)) and time.monotonic() < began + _DRAIN_S:
             time.sleep(0.1)
-    check_losses((Route(name), each) for name, some in zip(names, cluster.remove_apps(names), strict=True) for each in some)
+    removed = cluster.remove_apps(names, time.monotonic() - began + EARLIER_S)
+    check_losses((Route(name), each) for name, some in zip(names, removed, strict=True) for each in some)
 
 
 def deploy(cluster: Cluster, app: str, definitions: Sequence[Definition], dry_run: bool = False) -> list[dict[str, Any]]:

@@ -13,7 +13,7 @@ from .._exceptions import CodeMismatchError, Error
 from . import context, host, mapping, stored_calls
 from .channel import Channel
 from .cluster import is_replica, shared_cluster
-from .commits import commit, commit_calls
+from .commits import EARLIER_S, commit, commit_calls
 from .options import POLICY_OPTIONS, REPLICA_OPTIONS, Policy, check_count
 from .outcomes import NAME, SpawnedCall, token_of, value_of
 from .routes import Route, Stopper, can_ask_daemons, listed_apps
@@ -28,7 +28,6 @@ P = ParamSpec("P")
 R = TypeVar("R")
 
 _MAX_IN_FLIGHT = 240  # `peerd forward` carries 256 connections
-_EARLIER_S = 3600  # so that a commit also covers the calls of a script that has ended
 
 
 class Function(Generic[P, R]):
@@ -291,7 +290,7 @@ class Function(Generic[P, R]):
             own = self._target.all_routes()
             commit_calls(besides=own)  # such as those that its calls have made
             for route in own:
-                commit(route, op, _EARLIER_S)
+                commit(route, op, EARLIER_S)
         elif self._target.route().name in (os.environ["COVEY_APP"], host.this.function):
             host.order_volumes(verb)
         else:
