@@ -74,6 +74,7 @@ TEST_CASE("CSV titles above the header are left out", "[data][csv]") {
     check_table("note\na;b\nc\n\nd\ne;f\n", "note: string", {"a;b", "c", "~", "d", "e;f"});
     const std::string unnamed = "name,comment,\nAnn,fine,\n\nBob,good,late\nCy,3,\n";
     check_error(unnamed, 1, {"line 4", "csv.skip_lines"});
+    check_error("Report\n" + unnamed, 2, {"line 5", "csv.skip_lines"});
     check_table(unnamed, "name: string, comment: string, column_3: string", {"Ann|fine|~", "Bob|good|late", "Cy|3|~"},
                 {.csv = {.skip_lines = 0}});
     check_error("price\n1,5\n2,5\n", 1, {"csv.delimiter"});

@@ -264,11 +264,14 @@ struct sniffed_file {
 inline void read_header(const head_table& table, const csv_read_options& options, const std::string& path, sniffed_file& file) {
     const std::size_t index = options.skip_lines < 0 ? find_header(table, path) : 0;
     const head_record& header = table.records[index];
+    const auto is_alike = [&](std::size_t i) {
+        const head_record& each = table.records[i];
+        return i < index && each.fields.size() == header.fields.size() && each.filled > 1 && each.filled + 1 >= header.filled;
+    };
     for (std::size_t i = 0; i <= index; ++i) {
         const head_record& each = table.records[i];
-        const bool is_alike = each.fields.size() == header.fields.size() && each.filled > 1 && each.filled + 1 >= header.filled;
-        if (i == 0 && index != 0 && is_alike && !name_like_data(each)) fail_at(path, each.line, two_headers(header.line));
-        if (i < index && is_alike && file.other_header == 0) file.other_header = each.line;
+        if (is_alike(i) && (i == 0 || is_alike(i + 1)) && !name_like_data(each)) fail_at(path, each.line, two_headers(header.line));
+        if (is_alike(i) && file.other_header == 0) file.other_header = each.line;
         // A stray quote in a title is harmless unless it takes in further lines.
         if (each.fault != quote_fault::none && (i == index || each.next_line > each.line + 1))
             fail_at(path, each.line, describe_fault(each.fault));
