@@ -1,4 +1,4 @@
-// Random expressions, each for covey and as SQL. The SQL has a cast or a macro only where docs/reference/data-rules.md says they differ.
+// Random expressions, each for covey and as SQL. The SQL has a cast or a macro only where docs/reference/datasets.md says they differ.
 #pragma once
 
 #include <covey/data.hpp>

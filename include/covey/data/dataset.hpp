@@ -74,7 +74,7 @@ public:
     }
 
     /// Calls `f(rows, args...)` with a `std::span<const T>`, or a record batch if T is `batch`. It returns a vector or a record batch, of
-    /// any length. @{
+    /// any length. If it returns batches, an empty partition calls it once without rows. @{
     template <class F, class... Args>
         requires detail::function_of<F, detail::batch_input<T>, const Args&...>
     auto map_batches(batch_options options, const F& f, const Args&... args) const {
@@ -113,7 +113,8 @@ public:
     /// The same, but the run fails once this function has thrown for more than `max_rows` rows, which is at most 100,000.
     dataset skip_errors(std::int64_t max_rows) const { return dataset(detail::skipping_errors(m_plan, max_rows)); }
     /// Makes the function or class just before it run again for the row or batch for which it has thrown, up to `retries` times. The pause
-    /// before each retry doubles, up to 30 seconds. Only the last exception fails the run, or goes to `skip_errors`.
+    /// before each retry doubles, up to 30 seconds, and holds a function's worker. Only the last exception fails the run, or goes to
+    /// `skip_errors`.
     dataset retry_errors(int retries, time_span first_pause = std::chrono::milliseconds(100)) const {
         return dataset(detail::retrying_errors(m_plan, retries, duration(first_pause)));
     }
@@ -167,7 +168,8 @@ public:
     }
     dataset<> aggregate(std::vector<aggregation> results) const { return then<batch>(detail::aggregate_step{{}, std::move(results)}); }
     /// @}
-    /// Sorts by these columns. Equal rows keep their order. NaN and then null come last in both directions. @{
+    /// Sorts by these columns. Equal rows keep their order. NaN and then null come last in both directions. With `limit(n)`
+    /// directly after it, each task passes on only its first n rows, and Parquet statistics can skip input. @{
     template <std::convertible_to<sort_key>... Keys>
     dataset sort(const Keys&... keys) const {
         return then<T>(detail::sort_step{{sort_key(keys)...}});
@@ -205,13 +207,14 @@ public:
         const std::string_view key = "(cross join key)";
         return with_column(key, 0).join(right.with_column(key, 0), key).drop(key);
     }
-    /// Puts all rows in a random order, which follows from the seed and the rows' values alone.
+    /// Puts all rows in a random order, which follows from the seed and the rows' values alone. It hashes and moves all columns, so
+    /// `select` first. Many equal rows cost a second pass; a few among many may stay within a thousandth of the result.
     dataset random_shuffle(std::uint64_t seed) const { return then<T>(detail::permute_step{seed}); }
     /// Divides the rows evenly into this many partitions, in order. A partition is one task, and one file of the output.
     dataset repartition(std::int64_t partitions) const {
         return dataset(detail::make_plan(detail::repartition_node{partitions}, {m_plan}));
     }
-    /// Appends the rows of a dataset with the same columns.
+    /// Appends the rows of a dataset whose columns have the same names, order and types.
     dataset union_with(const dataset& other) const { return dataset(detail::make_plan(detail::union_node{}, {m_plan, other.m_plan})); }
     /// Keeps the first rows, and computes little more than those.
     dataset limit(std::int64_t rows) const { return dataset(detail::make_plan(detail::limit_node{rows}, {m_plan})); }

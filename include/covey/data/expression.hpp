@@ -116,14 +116,15 @@ public:
     /// @}
 
     /// Converts to a type that is named as in `read_options::column_types`. It rounds, and a value that does not fit is an error.
+    /// Spaces around text are ignored.
     expression cast(std::string_view type) const { return apply("cast", {*this, type}); }
-    /// Rounds to this many digits after the point, and halves away from zero.
+    /// Rounds to 0 to 38 digits after the point, and halves away from zero.
     expression round(int digits = 0) const { return apply("round_to", {*this, digits}); }
     /// True or false, and never null.
     expression is_null() const { return apply("is_null", {*this}); }
     /// Compares with both limits, which are included.
     expression between(const expression& low, const expression& high) const { return *this >= low && *this <= high; }
-    /// True if it equals one of these values. GCC 12 does not compile the braced form within a `co_await` expression. @{
+    /// True if it equals one of these values. @{
     template <std::convertible_to<expression>... Others>
     expression is_in(const expression& first, const Others&... others) const {
         return apply("in", {*this, first, expression(others)...});
@@ -181,9 +182,11 @@ public:
     expression add_months(const expression& count) const { return apply("add_months", {*this, count}); }
     /// The start of the "year", "quarter", "month", "week" (a Monday), "day", "hour", "minute" or "second".
     expression truncate_to(std::string_view unit) const { return apply("truncate_to", {*this, unit}); }
-    /// Reads text as a timestamp, with a format of `strptime` such as "%d/%m/%Y". Other text is an error.
+    /// Reads text as a timestamp, with a format of `strptime` such as "%d/%m/%Y". Other text is an error. `%f` is a fraction of a
+    /// second; `%Z` and ISO weeks are not supported.
     expression parse_time(std::string_view format) const { return apply("parse_time", {*this, format}); }
-    /// Writes a date or timestamp as text, in the column's time zone, with a format of `strftime`. `%f` is the microseconds.
+    /// Writes a date or timestamp as text, in the column's time zone, with the numeric fields and English names of `strftime`, `%z`,
+    /// and `%f` for the microseconds.
     expression format_time(std::string_view format) const { return apply("format_time", {*this, format}); }
 
     /// Returns the names of the columns that it reads.
@@ -205,6 +208,7 @@ private:
 expression col(std::string_view name);
 
 /// Calls one of Arrow's element-wise compute functions, such as `call("utf8_length", col("name"))` or `call("is_null", col("age"))`.
+/// `days_between` counts days, and `add`, `subtract`, `multiply` and `negate` wrap around where the operators fail.
 template <std::convertible_to<expression>... Args>
 expression call(std::string_view function, const Args&... arguments) {
     return expression::apply(function, {expression(arguments)...});
@@ -299,8 +303,8 @@ inline aggregation quantile(std::string_view column, double fraction) { return {
 /// The quantile 0.5, named like `median_price`.
 inline aggregation median(std::string_view column) { return quantile(column, 0.5).as("median_" + std::string(column)); }
 
-/// A list of the values, in the order of their rows unless a `count_distinct` is computed with it. It is named like `list_price`. One
-/// task holds all values of a group, outside the memory budget.
+/// A list of the values, in the order of their rows. It is named like `list_price`. One task holds all values of a group, outside
+/// the memory budget.
 inline aggregation collect_list(std::string_view column) { return {aggregation::kind::list, column}; }
 
 /// A column to sort by. A name converts to an ascending key.

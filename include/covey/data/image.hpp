@@ -26,7 +26,8 @@ enum class resize_filter : std::uint8_t {
 /// for a file that is truncated or damaged, and for more than `max_pixels`. Thread-safe, as are the functions below.
 image decode_image(std::span<const std::uint8_t> file, std::uint64_t max_pixels = 1 << 27);
 
-/// Scales a picture to this size. Throws data_error if either is empty, or has 2 GiB or more.
+/// Scales a picture to this size. Throws data_error if either is empty, or has 2 GiB or more. The pixels differ from Pillow's by rounding
+/// and at the edges.
 image resize(const image& picture, std::uint32_t width, std::uint32_t height, resize_filter filter = resize_filter::bicubic);
 
 /// Scales a picture so that its shorter side has this length. The longer one is rounded down.

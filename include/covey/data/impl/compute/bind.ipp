@@ -1,4 +1,4 @@
-// Binds an expression: finds the type rule of each call. docs/reference/data-rules.md states the rules.
+// Binds an expression: finds the type rule of each call. docs/reference/datasets.md states the rules.
 #pragma once
 
 #include <covey/data/impl/compute/bind_functions.ipp>
