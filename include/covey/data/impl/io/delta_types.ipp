@@ -17,9 +17,9 @@ namespace covey::data::detail::io {
 }
 
 /// Returns a member of an object, or null.
-inline const nlohmann::json& json_member(const nlohmann::json& object, const std::string& name) {
+inline const nlohmann::json& json_member(const nlohmann::json& object, std::string_view name) {
     static const nlohmann::json null;
-    const auto found = object.find(name);
+    const auto found = object.find(std::string(name));
     return found == object.end() ? null : *found;
 }
 
