@@ -55,6 +55,9 @@ set(COVEY_HAVE_DATA TRUE)
 
 covey_add_library(data data/impl data/impl/compute data/impl/io data/impl/csv)
 target_link_libraries(covey_data PUBLIC covey_deps::arrow PRIVATE covey::storage nlohmann_json::nlohmann_json)
+# At -O2, GCC otherwise vectorizes only the simplest loops over a column.
+set_source_files_properties(${CMAKE_CURRENT_BINARY_DIR}/covey_data_impl_compute.cpp ${CMAKE_CURRENT_BINARY_DIR}/covey_data_impl_io.cpp
+  PROPERTIES COMPILE_OPTIONS $<$<CXX_COMPILER_ID:GNU>:-fvect-cost-model=dynamic>)
 
 find_package(LibArchive QUIET)
 if(TARGET LibArchive::LibArchive)

@@ -85,8 +85,9 @@ private:
             std::size_t tag = *in;
             if (tag % 4 == 0) {
                 const std::size_t length = tag / 4 + 1;
-                if (length > chunk) break;
+                if (length > 60) break;  // the next bytes have its length
                 move_bytes<chunk>(out, in + 1);
+                if (length > chunk) move_bytes<copy_max - chunk>(out + chunk, in + 1 + chunk);
                 out += length;
                 in += length + 1;
                 tag = *in;

@@ -15,6 +15,7 @@
 #include <deque>
 #include <optional>
 #include <span>
+#include <utility>
 
 namespace covey::data::detail::io {
 
@@ -26,18 +27,19 @@ struct row_choice {
     std::optional<std::span<const std::uint32_t>> positions{};  ///< ascending; nothing: all rows
     std::int64_t first = 0;                                     ///< the position of the next row
 
-    /// Calls `visit` with the index of each chosen row among the next `rows`, and moves past those.
-    template <class Visit>
-    void take(std::int64_t rows, Visit visit) {
+    /// Stores `get(index)` for each chosen row among the next `rows`, and moves past those. Returns the end of the values.
+    template <class Value, class Get>
+    Value* take(std::int64_t rows, Value* to, Get get) {
+        const std::int64_t begin = std::exchange(first, first + rows);
+        count -= rows;
         if (positions) {
             auto each = positions->begin();
-            for (; each != positions->end() && *each < first + rows; ++each) visit(static_cast<std::size_t>(*each - first));
+            for (; each != positions->end() && *each < begin + rows; ++each) *to++ = get(static_cast<std::size_t>(*each - begin));
             positions = std::span(each, positions->end());
-        } else {
-            for (std::size_t i = 0; i < static_cast<std::size_t>(rows); ++i) visit(i);
+            return to;
         }
-        first += rows;
-        count -= rows;
+        for (std::size_t i = 0; i < static_cast<std::size_t>(rows); ++i) to[i] = get(i);
+        return to + rows;
     }
 };
 
@@ -55,29 +57,27 @@ public:
         return true;
     }
 
-    /// Calls `visit` with the number of each chosen row. Returns false if the data ends early.
-    template <class Visit>
-    bool read(row_choice rows, Visit visit) {
+    /// Stores `look_up(number)` for each chosen row. Returns the end of the values, or null if the data ends early.
+    template <class Value, class LookUp>
+    Value* read(row_choice rows, Value* to, LookUp look_up) {
         while (rows.count > 0) {
-            if (m_left == 0 && !start_run()) return false;
+            if (m_left == 0 && !start_run()) return nullptr;
             const std::int64_t some = std::min(rows.count, m_left);
             const std::size_t first = m_used;
             const std::size_t bits = m_is_packed ? m_bits : 0;
             m_left -= some;
             m_used += static_cast<std::size_t>(some) * bits;
-            if (m_used > 8 * m_run.size()) return false;
+            if (m_used > 8 * m_run.size()) return nullptr;
             if (m_used / 8 + 8 > m_run.size() + m_rest.size()) {
-                rows.take(some, [&](std::size_t i) { visit(number_at(first + i * bits)); });
+                to = rows.take(some, to, [&](std::size_t i) { return look_up(number_at(first + i * bits)); });
                 continue;
             }
-            rows.take(some, [&visit, first, bits, bytes = m_run.data(), all = mask()](std::size_t i) {
+            to = rows.take(some, to, [look_up, first, bits, bytes = m_run.data(), all = mask()](std::size_t i) {
                 const std::size_t bit = first + i * bits;
-                std::uint64_t word = 0;
-                std::memcpy(&word, bytes + bit / 8, sizeof word);
-                visit(word >> bit % 8 & all);
+                return look_up(arrow::util::SafeLoadAs<std::uint64_t>(bytes + bit / 8) >> bit % 8 & all);
             });
         }
-        return true;
+        return to;
     }
 
 private:
@@ -152,21 +152,18 @@ public:
     /// Returns the end of the chosen values. Throws if the page is damaged.
     template <class Value>
     Value* read(row_choice rows, Value* to) {
-        const auto append = [&to](const std::uint8_t* values, std::size_t index) {
-            *to++ = arrow::util::SafeLoadAs<Value>(values + index * sizeof(Value));  // after a memcpy, `to` would be loaded again
-        };
+        using arrow::util::SafeLoadAs;
         if (!m_indices) {
             const std::uint8_t* const values = m_values.data();
             m_values = m_values.subspan(static_cast<std::size_t>(rows.count) * sizeof(Value));
-            rows.take(rows.count, [&append, values](std::size_t index) { append(values, index); });
-            return to;
+            return rows.take(rows.count, to, [values](std::size_t index) { return SafeLoadAs<Value>(values + index * sizeof(Value)); });
         }
-        const auto look_up = [&append, values = m_dictionary->data(), size = m_dictionary_size](std::uint64_t index) {
+        const auto look_up = [values = m_dictionary->data(), size = m_dictionary_size](std::uint64_t index) {
             if (index >= size) throw data_error("an index is beyond the dictionary");
-            append(values, index);
+            return SafeLoadAs<Value>(values + index * sizeof(Value));
         };
-        if (!m_indices->read(rows, look_up)) throw data_error("a page has fewer values than its header says");
-        return to;
+        if (Value* const end = m_indices->read(rows, to, look_up)) return end;
+        throw data_error("a page has fewer values than its header says");
     }
 
 private:
