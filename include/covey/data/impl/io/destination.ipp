@@ -255,7 +255,8 @@ private:
             return entry.second.IsDirectory() && base_name(entry.first).find('=') != std::string::npos;
         };
         std::vector<std::string> names;
-        for (const auto& each : entries(old && std::ranges::any_of(entries(false), is_partition))) {
+        const bool is_partitioned = old && std::ranges::any_of(entries(false), is_partition);
+        for (const auto& each : entries(is_partitioned)) {
             const std::string& name = each.first;
             if (name == manifest_name || (old && is_partition(each))) continue;
             const bool is_data = old ? listed.contains(name) : name.starts_with("part-") && format_of(name) != file_format::automatic;
