@@ -40,19 +40,25 @@ class Pages(unittest.TestCase):
         manual = [pages.address(page) for page in TOP.glob("docs/**/*.md") if pages.is_in_manual(page)]
         self.assertCountEqual([page for page in found if not page.startswith("source/")], manual)
 
-    def test_the_names_of_pages_are_unique(self):
-        names = [page.name for page in TOP.glob("docs/*/*.md")]  # filter.awk finds a page by its name
-        self.assertCountEqual(names, set(names))
-
 
 class InFolder(unittest.TestCase):
     def folder_with(self, files):
         folder = tempfile.TemporaryDirectory()
         self.addCleanup(folder.cleanup)
         for name, text in files.items():
-            Path(folder.name, name).parent.mkdir(exist_ok=True)
+            Path(folder.name, name).parent.mkdir(parents=True, exist_ok=True)
             Path(folder.name, name).write_text(text, "utf-8")
         return Path(folder.name)
+
+
+class ReferenceLinks(InFolder):
+    def test_pages_with_one_name_keep_their_sections(self):
+        for readme, docs in (("examples/README.md", "../docs"), ("docs/site/doxygen/README.md", "../..")):
+            links = f"[a]({docs}/how-to/apps.md) [b]({docs}/reference/apps.md#x) [c]({docs}/README.md) [d]({docs}/code/apps.md)"
+            top = self.folder_with({readme: f"# Title\n{links}\n"})
+            command = ["awk", "-v", f"top={top}", "-v", "manual=../", "-f", TOP / "docs/site/doxygen/filter.awk", top / readme]
+            found = re.findall(r'href="([^"]*)"', subprocess.check_output(command, text=True))
+            self.assertEqual(found, ["../how-to/apps.html", "../reference/apps.html#x", "../index.html"])
 
 
 class BuiltSite(InFolder):

@@ -21,19 +21,13 @@ function id_of(path) {
     return ""
 }
 
-# The address of a page of the manual in the site. Nothing for other files, or without a site. The names of pages are unique.
-function manual_page(path, sections, i, file, ignored) {
-    if (manual == "" || path !~ /(^|\/)docs\/.*\.md$/) return ""
-    gsub(/.*\/|\.md$/, "", path)
-    if (path == "README") return manual "index.html"
-    split("tutorials how-to concepts reference", sections)
-    for (i in sections) {
-        file = top "/docs/" sections[i] "/" path ".md"
-        if ((getline ignored < file) <= 0) continue
-        close(file)
-        return manual sections[i] "/" path ".html"
-    }
-    return ""
+# The address of a page of the manual in the site. Nothing for other files, or without a site.
+function manual_page(path) {
+    while (sub(/[^\/.][^\/]*\/\.\.\//, "", path)) {}
+    if (manual == "") return ""
+    if (path == "docs/README.md") return manual "index.html"
+    if (path !~ /^docs\/(tutorials|how-to|concepts|reference)\/.*\.md$/) return ""
+    return manual substr(path, 6, length(path) - 8) ".html"
 }
 
 # Links to other READMEs lead to their place here, and those to the manual into the site; of those to other files the text remains.
