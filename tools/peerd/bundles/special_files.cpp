@@ -28,7 +28,7 @@ bool begins_database(std::string_view head) {
 
 std::vector<std::string> find_local_journals(const std::string& path) {
     std::vector<std::string> found;
-    for (const char* const suffix : {"-wal", "-journal", ".wal"}) {
+    for (const char* const suffix : journal_suffixes) {
         struct stat info{};
         if (stat((path + suffix).c_str(), &info) == 0 && S_ISREG(info.st_mode) && info.st_size != 0) found.emplace_back(suffix);
     }

@@ -1,11 +1,14 @@
 // Local files that are not sent like others: the journals of databases, and a cluster's keys and state.
 #pragma once
 
+#include <array>
 #include <string>
 #include <string_view>
 #include <vector>
 
 namespace peerd {
+
+inline constexpr std::array journal_suffixes{"-wal", "-journal", ".wal"};
 
 /// Returns true for the first bytes of a database of SQLite or DuckDB.
 bool begins_database(std::string_view head);

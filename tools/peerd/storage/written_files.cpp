@@ -1,5 +1,6 @@
 #include <peerd/storage/written_files.hpp>
 
+#include <peerd/bundles/special_files.hpp>
 #include <peerd/jobs/task_batch.hpp>
 #include <peerd/volumes/mounted_volume.hpp>
 
@@ -48,7 +49,10 @@ void written_files::add_working_directory(std::uint32_t task) {
     m_tasks.try_emplace(task);  // it replaces the files of earlier starts, even with none
     const std::vector<std::string> outputs = outputs_of_task(m_settings, task);
     const auto is_output = [&outputs](const std::string& path) {
-        return std::ranges::any_of(outputs, [&path](const std::string& each) { return each == "." || volumes::is_within(path, each); });
+        return std::ranges::any_of(outputs, [&path](const std::string& each) {
+            const bool is_journal = path.starts_with(each) && std::ranges::contains(journal_suffixes, path.substr(each.size()));
+            return each == "." || is_journal || volumes::is_within(path, each);
+        });
     };
     const auto leads_to = [](const std::string& path) { return [&path](const std::string& each) { return each.starts_with(path + "/"); }; };
     const auto wants_output = [&](const std::string& path) {
