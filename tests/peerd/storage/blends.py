@@ -3,11 +3,10 @@
 import contextlib
 import shutil
 import sqlite3
-import subprocess
 import sys
 from pathlib import Path
 
-from harness import PEERD, client, peerd, run_case
+from harness import client, control, peerd, run_case
 from storage.disk import PYTHON
 from storage.manage import fetch, listing, put, shell, start
 from storage.state import said
@@ -32,10 +31,12 @@ def journals():
     peerd("volume", "get", "v", "n.db", "single.db")
     peerd("volume", "put", "copy", "single.db", "other.db")
     assert sorted(fetch("copy")) == ["other.db", "other.db-wal"] and count_rows("single.db") == 20
-    assert "leaves out n.db-wal" in subprocess.run([PEERD, "volume", "get", "v", "n.db", "-"], capture_output=True, check=True).stderr.decode()
-    with contextlib.redirect_stderr(Path("errors").open("w")) as errors, errors:
-        client().read_file("v", "n.db")
-    assert "leaves out n.db-wal" in Path("errors").read_text()
+    assert "leave out n.db-wal" in peerd("volume", "get", "v", "n.db", "-", code=1)
+    try:
+        cause = repr(client().read_file("v", "n.db"))
+    except control("_control_errors").ConflictError as error:
+        cause = error.cause
+    assert "leave out n.db-wal" in cause
     peerd("volume", "remove", "copy", "other.db")
     assert fetch("copy") == {}
 
@@ -79,6 +80,13 @@ def outputs():
     assert fetch("output-job") == {"out/one": b""}
     errors = said("submit", "--array", "1-3", "--output", "out", "/bin/sh", "-c", "mkdir out; touch out/$COVEY_TASK")
     assert "volume" not in "".join(line for line in errors.splitlines() if "warning" in line) and "replace" not in errors, errors
+    Path("add.py").write_text(ADD_ROWS.replace("v/", "").replace('"n.db"', "sys.argv[3]"))
+    peerd("submit", "--id", "alone", "--output", "n.db", PYTHON, "add.py", "7", "die", "n.db")
+    peerd("submit", "--id", "tasks", "--array", "1-4", "--parallel", "1", "--output", "{task}.db", PYTHON, "add.py", "{task}", "die", "{task}.db")
+    for job in ("alone", "tasks"):
+        peerd("volume", "get", "output-" + job)
+    assert count_rows("output-alone/n.db") == 7
+    assert [count_rows(f"output-tasks/{task}.db") for task in range(1, 5)] == [1, 2, 3, 4]
 
 
 MAPPER = """import mmap

@@ -326,9 +326,9 @@ file_count get_files(storage_client& client, const storage_options& options, std
     file_count fetched{found.name, volume.version(), is_single ? 1 + journals.size() : count_files(contents), found.version.has_value()};
     if (stream != nullptr) {
         if (!journals.empty())
-            std::fprintf(stderr,
-                         "peerd: warning: this leaves out %s, which may have the database's latest transactions; fetch it to a file\n",
-                         printable(journals[0]).c_str());
+            throw_failure(failure_code::conflict,
+                          "this would leave out " + printable(journals[0]) + ", which has the database's latest transactions",
+                          "fetch it to a file");
         print_volume_file(client, volume, path, entry, stream);
         return fetched;
     }
