@@ -45,6 +45,10 @@ def arguments():
     assert "plain" not in sent("--exclude", "plain", "true", "plain")
     for options in (["--exclude", "!.env"], ["--files", ".env"]):
         run("submit", *options, "test", "-e", ".env")
+    for rules in (["!.e*"], ["!*"], ["*", "!*/", "![.a]*", "!plain"]):
+        options = [word for rule in rules for word in ("--exclude", rule)]
+        assert not {".env", "keys/a"} & sent(*options, "true", ".env", "keys/a").keys(), rules
+        run("submit", "--working-dir", ".", *options, "sh", "-c", "[ -e plain ] && [ ! -e .env ] && [ ! -e keys ] && [ ! -e .git ]")
     assert "keys/a" in sent("--files", "keys", "true")
     run("submit", "--working-dir", ".", "sh", "-c", "[ -L alias ] && [ ! -e alias ]")
     os.chdir("keys")

@@ -26,6 +26,13 @@ std::string rule_of_exclusion(std::string pattern) {
     return pattern;
 }
 
+bool has_wildcard(std::string_view pattern) {
+    for (std::size_t at = 0; at < pattern.size(); at += pattern[at] == '\\' ? 2U : 1U) {
+        if (std::string_view("*?[").contains(pattern[at])) return true;
+    }
+    return false;
+}
+
 bool has_entries_below(const job_sources& sources, const std::string& name) {
     const auto next = sources.lower_bound(name + "/");
     return next != sources.end() && next->first.starts_with(name + "/");
@@ -132,15 +139,19 @@ private:
         return found != m_excluded.end();
     }
 
-    /// Returns nothing if no --exclude decides.
-    std::optional<bool> excludes(const std::string& name, bool is_folder) {
+    /// Returns nothing if no --exclude decides. A negation with a wildcard names no file, so it only takes back other exclusions.
+    std::optional<bool> excludes(const std::string& name, bool is_folder, const std::string& other_spelling = {}) {
         std::optional<bool> is_excluded;
+        bool is_named = false;
         for (exclusion& each : m_excluded) {
             const std::optional<bool> verdict = each.rules.is_ignored(name, is_folder);
-            if (verdict) is_excluded = verdict;
-            each.has_matched = each.has_matched || verdict.has_value();
+            if (!verdict) continue;
+            is_excluded = verdict;
+            is_named = !*verdict && (is_named || !has_wildcard(each.text));
+            each.has_matched = true;
         }
-        return is_excluded;
+        if (!is_excluded) return other_spelling.empty() ? std::nullopt : excludes(other_spelling, is_folder);
+        return *is_excluded || is_named ? is_excluded : std::nullopt;
     }
 
     /// The same for a file and the folders around it, both as the argument spells it and as the project has it.
@@ -278,9 +289,8 @@ private:
     /// Returns null for what is kept.
     const char* why_left_out(const fs::path& source, const std::string& name, bool is_folder, scope& in) {
         const bool is_ignored = !in.is_wanted && in.ignored && in.ignored->contains(source);
-        std::optional<bool> is_excluded = excludes(name, is_folder);
-        if (!is_excluded && !in.given.empty())
-            is_excluded = excludes((in.given / source.lexically_relative(in.root)).lexically_normal(), is_folder);
+        const fs::path as_given = in.given.empty() ? fs::path() : (in.given / source.lexically_relative(in.root)).lexically_normal();
+        const std::optional<bool> is_excluded = excludes(name, is_folder, as_given);
         if (is_excluded_by_path(source) || is_excluded.value_or(false)) return "--exclude";
         if (belongs_to_cluster(source)) return "the cluster's keys or state";
         if (std::error_code missing; !m_options.key_file.empty() && fs::equivalent(source, m_options.key_file, missing))
