@@ -18,7 +18,8 @@ set(handover_cases writer cut_off cut_off_at_first given_up_replica lost_batch l
 set(space_cases too_large records output culprit image memory full_storage)
 set(reloads_cases in_place open_file)
 set(state_cases idle restore uploads retention killed together path stream pauses samples)
-set(turns_cases one_folder waits drain shared read_only exclusive upload running_writer unreadable returning_daemon other_owner outage)
+set(turns_cases one_folder waits drain shared read_only exclusive upload upload_across_folders running_writer unreadable
+  returning_daemon other_owner outage)
 set(blends_cases journals versions outputs mapped links upkeep)
 set(histories_cases seeds unprivileged)
 foreach(script moments handover space reloads state turns blends histories)

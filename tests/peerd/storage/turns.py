@@ -190,12 +190,32 @@ def running_writer():
     assert removal.child.wait(240) == 0 and list(fetch("v")) == ["next"]
 
 
+def upload_across_folders():
+    """A `put` into two attached folders waits for their writers, so it fails none that has the same new file."""
+    start("a", "--cpus", "4")
+    put("v", {"a/old": b"0", "b/old": b"0"})
+    for name in "ab":
+        submit_gated("in-" + name, "echo job > v/new", f"v/{name}=v")
+    write_tree("both", {"a/new": b"put", "b/new": b"put"})
+    upload = Process(PEERD, "volume", "put", "v", "both")
+    upload.expect("(waits for the volume v)")
+    for name in "ab":
+        Path("in-" + name).touch()
+        peerd("wait", "in-" + name)
+    assert upload.child.wait(240) == 0
+    assert fetch("v") == {"a/old": b"0", "b/old": b"0", "a/new": b"put", "b/new": b"put"}
+
+
 def unreadable():
     """A daemon that is not root commits the files whose owner may not read them."""
     start("a", "--no-jobs")
-    start_unprivileged("b")
+    start_unprivileged("b", "--cpus", "4")
     shell("cd v; mkdir -p one/two; echo 1 | tee f > one/two/f; chmod 0 f one/two/f one/two; chmod 644 one", "--volume", "v=v")
     assert fetch("v") == {"f": b"1\n", "one/two/f": b"1\n"}
+    shell(f"echo ready; {gate('never')}", "-d", "--id", "neighbour", "--volume", "v=v")
+    until(lambda: "ready" in peerd("logs", "neighbour"))
+    shell("echo 2 > v/beside; chmod 200 v/beside", "--volume", "v=v")
+    assert fetch("v")["beside"] == b"2\n"
 
 
 def returning_daemon():

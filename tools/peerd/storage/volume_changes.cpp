@@ -87,6 +87,7 @@ covey::task<addition> add_to_volume(covey::context& ctx, std::string name, std::
     if (!delta.empty()) added = volumes::manifest::decode_delta(covey::as_bytes_view(delta), "the added files");
     const std::vector<job_record> active = co_await jobs.list(false);
     std::set<daemon_id> hosts;
+    std::set<std::string> folders;
     for (const job_record& job : active) {
         if (job.phase != job_phase::running || is_array(job.spec)) continue;
         for (const volume_mount& each : mounts_of(job.spec)) {
@@ -94,8 +95,12 @@ covey::task<addition> add_to_volume(covey::context& ctx, std::string name, std::
             if (each.name != volume || each.is_read_only() || (!delta.empty() && std::ranges::none_of(added.changes, is_in_it))) continue;
             if (each.mode == mount_mode::exclusive && !delta.empty()) co_return addition::replaces;
             if (!job.spec.settings.progress.is_spread) hosts.insert(job.shares.at(0).daemon);
+            folders.insert(each.folder);
         }
     }
+    // One commit can go through one folder only.
+    const auto is_apart = [&folders](const std::string& each) { return !volumes::is_within(each, *folders.begin()); };
+    if (!delta.empty() && std::ranges::any_of(folders, is_apart)) co_return addition::replaces;
     const std::string author = who.name.empty() ? added.note.by : who.name;
     for (const daemon_id each : hosts) {
         const covey::peer_id peer = peer_of_daemon(jobs.records().daemons(), each);

@@ -39,6 +39,7 @@ covey::task<std::string> host_folders::take_moment_of(attempt* now) {
     constexpr int rest_per_pause = 9, rest_per_look = 2;
     const bool is_last = now->why == occasion::end;
     moment_options how{[now, is_last] { return now->held.roots(is_last); }, m_scratch};
+    how.is_last = is_last;
     if (is_last) how.max_pause = max_last_pause;
     how.skips_unfinished = now->why == occasion::period;
     std::vector<folder_tracker*> trackers;

@@ -174,12 +174,22 @@ volumes::folder_listing folder_tracker::list(int root) const {
     });
 }
 
+/// It gives the owner the permissions that reading needs.
+volumes::folder_listing folder_tracker::list_all(int root) const {
+    volumes::folder_listing listed;
+    const auto allow = [root](const std::string& path) { return allow_reading(root, path); };
+    do {
+        listed = list(root);
+    } while (std::ranges::count_if(listed.left_out, [&](const auto& each) { return holds_for_any_level(each.first, allow); }) != 0);
+    return listed;
+}
+
 void folder_tracker::look(const look_options& how, sighting& seen) {
     const covey::util::descriptor root = open_root();
     if (!root) return drop_copies();
     pass now{how, seen, root.get(), open_upper()};
     const volumes::local_file top = describe_open_folder(root.get());
-    const volumes::folder_listing listed = list(root.get());
+    const volumes::folder_listing listed = how.is_last ? list_all(root.get()) : list(root.get());
     // A mapping that begins after this changes the listed stamp with its first write.
     if (how.find_mapped && !listed.files.empty()) now.mapped = how.find_mapped();
     now.note_age(top.stamp);
@@ -378,11 +388,7 @@ folder_tracker::changes folder_tracker::final_changes() {
         return found;
     }
     for (auto& [path, stamp] : m_known) stamp = m_trusts_times || stamp == stamp_of_layer ? stamp : unknown_stamp;
-    volumes::folder_listing listed;
-    const auto allow = [&found](const std::string& path) { return allow_reading(found.folder.get(), path); };
-    do {
-        listed = list(found.folder.get());
-    } while (std::ranges::count_if(listed.left_out, [&](const auto& each) { return holds_for_any_level(each.first, allow); }) != 0);
+    const volumes::folder_listing listed = list_all(found.folder.get());
     if (!listed.is_whole) throw covey::storage::storage_error("its folder is still being written");
     found.local = volumes::find_changes(listed, m_known, volumes::path_of_descriptor(found.folder.get()));
     found.notes = notes_on(listed);

@@ -34,6 +34,7 @@ public:
         inode_finder find_mapped{};     ///< empty while the program is paused
         std::function<void()> check{};  ///< is called often, and may throw
         bool skips_unfinished = false;  ///< leaves out new files that are open for writing
+        bool is_last = false;           ///< a writer has ended, so files that their owner may not read are made readable
     };
     /// What looks have seen.
     struct sighting {
@@ -93,6 +94,7 @@ private:
     covey::util::descriptor open_root();
     covey::util::descriptor open_upper() const;
     volumes::folder_listing list(int root) const;
+    volumes::folder_listing list_all(int root) const;
     void take(const std::string& path, const volumes::local_file& listed, pass& now);
     bool is_unfinished(const std::string& path, const pass& now) const;
     bool copy_file(const std::string& path, taken_entry& next, pass& now);

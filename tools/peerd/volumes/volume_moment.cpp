@@ -19,7 +19,8 @@ folder_tracker::sighting look_at_all(const std::vector<folder_tracker*>& all, co
 
 void look_while_paused(const std::vector<folder_tracker*>& all, const moment_options& how) {
     const job_freezer paused(how.roots, how.max_pause);
-    const folder_tracker::sighting seen = look_at_all(all, {how.scratch, {}, [&paused] { paused.check_time(); }, how.skips_unfinished});
+    const folder_tracker::sighting seen =
+        look_at_all(all, {how.scratch, {}, [&paused] { paused.check_time(); }, how.skips_unfinished, how.is_last});
     paused.verify();
     if (!seen.is_whole) throw_failure(failure_code::conflict, "a process outside the job writes to its folder");
 }
@@ -29,7 +30,8 @@ void look_while_paused(const std::vector<folder_tracker*>& all, const moment_opt
 /// A look that finds all as the one before it shows that the files were like that between the two, if the stamps of the first were old
 /// enough to show any change. Only mapped files can change and change back unseen.
 void take_moment(const std::vector<folder_tracker*>& all, const moment_options& how, std::chrono::microseconds& pause) {
-    const folder_tracker::look_options running{how.scratch, [&how] { return mapped_inodes(how.roots()); }, {}, how.skips_unfinished};
+    const folder_tracker::look_options running{
+        how.scratch, [&how] { return mapped_inodes(how.roots()); }, {}, how.skips_unfinished, how.is_last};
     bool may_confirm = false;
     for (int i = 0; i < max_running_looks; ++i) {
         const folder_tracker::sighting seen = look_at_all(all, running);

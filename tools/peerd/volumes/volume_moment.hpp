@@ -8,8 +8,9 @@ namespace peerd {
 
 struct moment_options {
     std::function<job_roots()> roots;  ///< of all that write the folders
-    std::string scratch;               ///< as in look_options, as is the next
+    std::string scratch;               ///< as in look_options, as are the next two
     bool skips_unfinished = false;
+    bool is_last = false;
     std::chrono::seconds max_pause{3};  ///< the peers of a job on other hosts must not take it for dead
 };
 
