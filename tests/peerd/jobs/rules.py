@@ -284,7 +284,10 @@ def kept_options():
     for _ in range(2):
         assert peerd("submit", "--id", "fit", "--resume", "--env", "B=2", *check) == "1 2 data extra out\nsecond\n"
     assert fetch("v") == {"last": "fit\n"}
-    peerd("schedule", "add", "--name", "often", *YEARLY, "--env", "B=2", *check)
+    [before] = json.loads(peerd("schedule", "list", "--json"))
+    assert "--cron is required" in peerd("schedule", "add", "--name", "new", *check, code=1)
+    peerd("schedule", "add", "--name", "often", "--env", "B=2", *check)
+    assert json.loads(peerd("schedule", "list", "--json"))[0]["cron"] == before["cron"]
     assert peerd("schedule", "run", "often") == "1 2 data extra out\nsecond\n"
     [listed] = json.loads(peerd("schedule", "list", "--json"))
     assert (listed["zone"], {*listed["variables"]} - {"COVEY_MEMBERSHIP"}, listed["volumes"]) == ("Europe/Berlin", {"A", "B"}, {"out": "v"}), listed

@@ -122,9 +122,10 @@ void add_request_options(CLI::App& command, client::schedule_request& request) {
         ->type_name("NAME")
         ->required()
         ->check(check_by(check_record_name));
-    command.add_option("--cron", request.rule.cron, "Minute, hour, day of month, month and weekday, e.g. '30 2 * * *'")
+    command
+        .add_option("--cron", request.rule.cron,
+                    "Minute, hour, day of month, month and weekday, e.g. '30 2 * * *'; a new schedule needs it")
         ->type_name("EXPRESSION")
-        ->required()
         ->check(check_by([](const std::string& text) { return cron_expression(text); }));
     command.add_option("--zone", request.rule.zone, "Time zone, e.g. Europe/Berlin")->type_name("NAME")->capture_default_str();
     add_policy_option(command, "--missed", request.rule.missed, missed_policy_names,

@@ -20,9 +20,11 @@ schedule_draft draft_schedule(observer& looking, covey::peer_id daemon, const sc
     const bool exists = earlier.has_value();
     if (request.job.replaces) earlier.reset();
     schedule_rule rule = request.rule;
+    if (earlier && rule.cron.empty()) rule.cron = earlier->rule.cron;
     if (earlier && !request.job.given.contains("--zone")) rule.zone = earlier->rule.zone;
     if (earlier && !request.job.given.contains("--missed")) rule.missed = earlier->rule.missed;
     if (earlier && !request.job.given.contains("--overlap")) rule.overlap = earlier->rule.overlap;
+    if (rule.cron.empty()) throw_failure(failure_code::bad_argument, "--cron is required, except to update a schedule");
     job_draft draft = draft_request(request.job, request.argv, earlier ? &earlier->spec : nullptr);
     if (draft.spec.settings.array.lines)
         std::fputs("peerd: every run gets the lines that were sent; add the schedule again with --each-line when they change\n", stderr);
