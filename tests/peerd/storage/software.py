@@ -141,6 +141,7 @@ def postgresql_of_user():
 
 def hugging_face():
     """All fetch the same weights, and each a file of its own."""
+    os.environ["HF_HUB_ETAG_TIMEOUT"] = "3600"  # mirrors advise values that overflow the client's poll()
     start_three("--storage", os.path.abspath("storage"))
     download = python("download", f"""
 import huggingface_hub, sys
