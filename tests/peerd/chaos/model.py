@@ -12,8 +12,9 @@ START_S = 10  # that a process which peerd has started may need to reach the wit
 
 
 def may_lack_open_files(plan):
-    """A periodic commit of a :shared mount leaves out the new files that are still being written."""
-    return plan.values.get("--volume", "").endswith(":shared") and "--ranks" not in plan.values
+    """A periodic commit of a :shared mount leaves out the new files that are still being written. A joint one of several hosts does not."""
+    hosts = [{run.host for run in plan.runs if run.unit == rank} for rank in ("0", "1")]
+    return plan.values.get("--volume", "").endswith(":shared") and ("--ranks" not in plan.values or bool(hosts[0] & hosts[1]))
 
 
 def check_surroundings(history, plan, secrets):
