@@ -121,7 +121,7 @@ struct serial_engine {
     template <class State, class Body>
     std::uint64_t repeat(std::uint64_t max_iterations, State /*state*/, const Body& body) {
         std::uint64_t done = 0;
-        while (done < max_iterations && !body(done++)) {}
+        for (bool has_stopped = false; !has_stopped && done < max_iterations; ++done) has_stopped = body(done);
         return counts.emplace_back(done);
     }
 
