@@ -36,16 +36,18 @@ public:
         const time_point now = m_calls.env().now();
         entries dropped;  // destroyed without the mutex
         const std::lock_guard lock(m_mutex);
-        if (const auto known = m_by_id.find(object->id()); known != m_by_id.end()) {
+        const auto known = m_by_id.find(object->id());
+        const bool is_new = known == m_by_id.end();
+        // Most values of a chain are read once. They should not fill the budget, and the next result should get their memory.
+        auto at = m_all.begin();
+        for (unsigned i = 1; i <= max_trials && at != m_all.end(); ++i)
+            at = at->id != object->id() && is_spent(*at, is_new && i == max_trials) ? drop(at, dropped) : std::next(at);
+        if (!is_new) {
             m_all.splice(m_all.begin(), m_all, known->second);
             m_all.front().is_reused = true;
             m_all.front().used = now;
             return m_all.front().slot;
         }
-        // Most values of a chain are read once, and should not fill the budget.
-        auto at = m_all.begin();
-        for (unsigned i = 1; i <= max_trials && at != m_all.end(); ++i)
-            at = is_spent(*at, i == max_trials) ? drop(at, dropped) : std::next(at);
         while (m_cost + cost_of(object->bytes()) > m_budget) drop(std::prev(m_all.end()), dropped);
         if (m_all.empty()) m_timer.schedule(period);
         entries made{{object->id(), object->bytes(), object, std::make_shared<decoded_value>(), now}};

@@ -3,6 +3,7 @@
 #include <covey/object/detail/flow_value.hpp>
 #include <covey/object/detail/residents.hpp>
 #include <covey/object/detail/spill.hpp>
+#include <covey/object/impl/checksum.hpp>
 #include <covey/object/impl/decoded_values.hpp>
 #include <covey/object/wait.hpp>
 #include <covey/task/when_all.hpp>
@@ -120,17 +121,17 @@ COVEY_INLINE task<flow_value> store_flat(byte_buffer head, bytes_view body, std:
     if (head.size() + body.size() <= inline_result_max) co_return flow_value{.bytes = std::string(as_text(head)).append(as_text(body))};
     raise_malloc_thresholds();
     object_memory memory = co_await take_memory(head.size() + body.size());
+    // Readers here use `value`, so the copy must not push that out of the caches. It needs whole lines.
+    const std::size_t lead = std::min(body.size(), (copied_line_bytes - head.size() % copied_line_bytes) % copied_line_bytes);
+    head.append(body.first(lead));
+    body = body.subspan(lead);
     memory.back(head.size());
-    std::memcpy(memory.data, head.data(), head.size());
-    std::uint64_t digest = checksum_of(head);
-    // In parts, so that the checksum finds each in the cache.
-    constexpr std::size_t part_bytes = 64 << 10;
-    for (std::size_t at = 0; at < body.size(); at += part_bytes) {
-        if (at != 0 && at % object_memory::step == 0) co_await schedule();  // others run in between
-        const bytes_view part = body.subspan(at, std::min(part_bytes, body.size() - at));
+    std::uint64_t digest = copy_with_checksum(memory.data, head);
+    for (std::size_t at = 0; at < body.size(); at += object_memory::step) {
+        if (at != 0) co_await schedule();  // others run in between
+        const bytes_view part = body.subspan(at, std::min(object_memory::step, body.size() - at));
         memory.back(head.size() + at + part.size());
-        std::memcpy(memory.data + head.size() + at, part.data(), part.size());
-        digest = hash_combine(digest, checksum_of(part));
+        digest = hash_combine(digest, copy_with_checksum(memory.data + head.size() + at, part));
     }
     flow_value result = flow_value_of(co_await put_memory(std::move(memory)));
     result.digest = digest | 1U;

@@ -6,6 +6,7 @@
 #include <covey/object/detail/arrival.hpp>
 #include <covey/object/detail/budget.hpp>
 #include <covey/object/detail/spill.hpp>
+#include <covey/object/impl/checksum.hpp>
 #include <covey/sched/detail/side_pool.hpp>
 #include <covey/util/files.hpp>
 
@@ -24,27 +25,8 @@
 
 namespace covey::detail {
 
-/// Several lanes, because a multiplication takes some cycles.
 COVEY_INLINE std::uint64_t checksum_of(bytes_view bytes) noexcept {
-    std::array<std::uint64_t, 8> lanes{1, 2, 3, 4, 5, 6, 7, 8};
-    const auto add = [&lanes](const std::byte* block) {
-#pragma GCC unroll 8
-        for (std::size_t k = 0; k < lanes.size(); ++k) {
-            std::uint64_t word = 0;
-            std::memcpy(&word, block + k * sizeof word, sizeof word);
-            lanes[k] = std::rotl((lanes[k] ^ word) * 0x9e3779b97f4a7c15ull, 29);
-        }
-    };
-    std::size_t at = 0;
-    for (; bytes.size() - at >= sizeof lanes; at += sizeof lanes) add(bytes.data() + at);
-    if (at != bytes.size()) {
-        std::array<std::byte, sizeof lanes> tail{};
-        std::ranges::copy(bytes.subspan(at), tail.begin());
-        add(tail.data());
-    }
-    std::uint64_t sum = bytes.size();
-    for (const std::uint64_t lane : lanes) sum = hash_combine(sum, lane);
-    return sum;
+    return checksum_lines(bytes, [](std::size_t) {});
 }
 
 inline constexpr std::size_t spill_sector_bytes = 512;
