@@ -291,7 +291,7 @@ COVEY_INLINE task<void> group_state::watch(std::shared_ptr<group_state> group, c
                 co_return;
             }
             why = concat({group->describe(next), " is gone: ", e.what()});
-            broken = failure{why, there};
+            if (!group->has_left(next)) broken = failure{why, there};  // its peer may end once it has left the group
         }
         if (broken) group->break_up(service, broken->why, broken->who);
         group->lose(next, why);
