@@ -15,7 +15,6 @@
 namespace covey::data::detail::csv {
 
 inline constexpr std::size_t npos = std::string_view::npos;
-inline constexpr std::string_view utf8_mark = "\xEF\xBB\xBF";
 
 /// One field of every record.
 struct column_format {

@@ -7,7 +7,6 @@
 
 #include <arrow/buffer.h>
 #include <arrow/io/interfaces.h>
-#include <arrow/util/utf8.h>
 
 #include <array>
 #include <memory>
@@ -21,11 +20,6 @@ namespace covey::data::detail::csv {
 inline constexpr std::string_view encoding_cause =
     "the text has a NUL or is not valid UTF-8 or UTF-16; save the file as UTF-8, or set csv.encoding (Excel's plain CSV is often "
     "windows_1252)";
-
-inline bool is_utf8(std::string_view text) {
-    arrow::util::InitializeUTF8();
-    return arrow::util::ValidateUTF8(text);
-}
 
 struct detected_encoding {
     csv_encoding encoding = csv_encoding::utf8;

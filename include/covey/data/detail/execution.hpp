@@ -309,7 +309,7 @@ private:
 task<void> list_inputs(execution* run);
 /// Gives each Hive key in the listings the type that the plan needs.
 task<void> choose_key_types(execution* run);
-/// Starts the pools, runs the stages that the last one needs, and returns that one.
+/// Lists the inputs, starts the pools, runs the stages that the last one needs, and returns that one.
 task<std::shared_ptr<stage>> prepare_last_stage(std::shared_ptr<execution> run);
 /// Runs a stage whose sink stores its rows.
 task<std::shared_ptr<block_set>> store_stage(std::shared_ptr<stage> from);

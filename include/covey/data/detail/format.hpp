@@ -32,9 +32,6 @@ struct file_layout {
     std::int64_t rows = -1;  ///< negative if unknown
 };
 
-/// Reads the file's own columns of one split.
-class file_reader : public batch_reader {};
-
 /// What to read of one file.
 struct file_request {
     /// The wanted columns with their final types; match the names with find_column. The reader leaves out those that the file lacks, and
@@ -49,7 +46,7 @@ struct file_request {
 using stream_ptr = std::shared_ptr<arrow::io::OutputStream>;
 
 file_layout inspect_csv(const source& from, const input_file& file, std::int64_t split_bytes);
-std::unique_ptr<file_reader> open_csv(const source& from, const split& part, const file_request& request);
+std::unique_ptr<batch_reader> open_csv(const source& from, const split& part, const file_request& request);
 std::unique_ptr<batch_writer> open_csv_writer(const csv_write_options& options, stream_ptr to, const schema_ptr& schema);
 
 }  // namespace covey::data::detail

@@ -87,7 +87,8 @@ inline std::vector<const scan_plan*> scans_of(const physical_plan& what) {
     return all;
 }
 
-physical_plan optimize(const plan& what, const sink& output, const std::string& output_name);
+/// `write` is null unless the plan is that of a write.
+physical_plan optimize(const plan& what, const sink& output, const std::string& output_name, const output_request* write = nullptr);
 std::string explain(const physical_plan& what);
 
 /// Returns true if the list has this name, in any letter case.

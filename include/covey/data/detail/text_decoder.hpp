@@ -4,6 +4,8 @@
 #include <covey/data/csv_options.hpp>
 #include <covey/data/error.hpp>
 
+#include <arrow/util/utf8.h>
+
 #include <cerrno>
 #include <cstdint>
 #include <memory>
@@ -17,6 +19,12 @@ namespace covey::data::detail {
 
 /// Stands for what cannot be decoded. It is never valid UTF-8, so the record that holds it is reported with its line.
 inline constexpr char undecodable = '\xFF';
+inline constexpr std::string_view utf8_mark = "\xEF\xBB\xBF";
+
+inline bool is_utf8(std::string_view text) {
+    arrow::util::InitializeUTF8();
+    return arrow::util::ValidateUTF8(text);
+}
 
 /// Decodes UTF-16 or Windows-1252 that arrives in pieces.
 class text_decoder {

@@ -39,6 +39,8 @@ int128 power_of_ten(int exponent);
 type_ptr common_type(const type_ptr& left, const type_ptr& right);
 /// The same for one column of two files, whose structs and lists may differ too.
 type_ptr merged_type(const type_ptr& left, const type_ptr& right);
+/// Unites the members of two structs by name, as nullable ones. Returns null if `merge` does for one.
+type_ptr merged_struct(const arrow::DataType& left, const arrow::DataType& right, type_ptr (*merge)(const type_ptr&, const type_ptr&));
 /// Returns the type of a name such as "decimal(9,2)". Throws data_error, whose message begins with `subject`.
 type_ptr type_named(std::string_view name, const std::string& subject);
 

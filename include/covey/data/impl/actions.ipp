@@ -23,7 +23,6 @@ task<T> coordinate(std::shared_ptr<execution> run, task<T> work) {
 
 inline task<std::int64_t> count_partitions(std::shared_ptr<execution> run) {
     environment& env = service_host::of(co_await get_context()).calls().env();
-    co_await list_inputs(run.get());
     const std::shared_ptr<stage> last = co_await prepare_last_stage(run);
     std::atomic<std::int64_t> rows{0};
     // NOLINTNEXTLINE(cppcoreguidelines-avoid-capturing-lambda-coroutines): it outlives its calls
@@ -57,7 +56,6 @@ COVEY_INLINE task<std::int64_t> count_rows(plan what, run_options options) {
 }
 
 inline task<plan> store_partitions(std::shared_ptr<execution> run) {
-    co_await list_inputs(run.get());
     const std::shared_ptr<stage> last = co_await prepare_last_stage(run);
     std::shared_ptr<block_set> stored = co_await store_stage(last);
     co_await run->pools.stop();

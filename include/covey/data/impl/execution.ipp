@@ -18,10 +18,8 @@ namespace covey::data {
 namespace detail {
 
 COVEY_INLINE std::vector<member> members_of_program(const task_context& here) {
-    const std::shared_ptr<const mesh::view> view = service_host::of(here).calls().members();
-    std::vector<member> all;
-    std::copy_if(view->members.begin(), view->members.end(), std::back_inserter(all),
-                 [](const member& each) { return call_service::is_in_reach(each, {}); });
+    std::vector<member> all = service_host::of(here).calls().members()->members;
+    std::erase_if(all, [](const member& each) { return !call_service::is_in_reach(each, {}); });
     return all;
 }
 
@@ -208,11 +206,7 @@ COVEY_INLINE void execution::report() {
     if (to == nullptr) return;
     *to = m_statistics;
     to->elapsed = std::chrono::duration_cast<duration>(std::chrono::steady_clock::now() - m_start);
-    to->operators.clear();
-    for (std::size_t number = 1; number <= what.stages.size(); ++number) {
-        const auto is_in_stage = [number](const operator_statistics& each) { return each.stage == number; };
-        std::copy_if(m_statistics.operators.begin(), m_statistics.operators.end(), std::back_inserter(to->operators), is_in_stage);
-    }
+    std::ranges::stable_sort(to->operators, {}, &operator_statistics::stage);
     const auto place = [](const bad_record& each) {
         return std::tuple(std::string_view(each.file), each.position.size(), std::string_view(each.position));
     };

@@ -250,7 +250,7 @@ private:
         std::vector<split> splits;
         auto describe_files = [&] {
             entry_maker maker(source, files);
-            for (split& each : first_splits(m_run->inspected.at(scan))) {
+            for (split& each : first_splits(m_run->inspected.at(scan).splits)) {
                 offered_file offer = maker.offer(each.file);
                 const ledger_entry* const entry = m_own.find_stamp(offer.entry.stamp);
                 const bool is_read = entry != nullptr && entry->name != 0;

@@ -179,14 +179,11 @@ inline task<void> infer_whole_csv(execution* run, const source* from, const colu
     }
 }
 
-/// Returns the files that have splits, with the source's schema.
-inline listing remaining_files(const listing& all, const std::vector<split>& splits, std::string schema) {
-    listing some{all.format, {}, std::move(schema), all.partition_schema};
-    for (std::size_t i = 0; i < splits.size(); ++i) {
-        const bool goes_on = i != 0 && splits[i].file.path == splits[i - 1].file.path && splits[i].begin > splits[i - 1].begin;
-        if (!goes_on) some.files.push_back(splits[i].file);
-    }
-    return some;
+/// Returns the first split of each file that no filter has ruled out.
+inline std::vector<split> first_splits(const std::vector<split>& splits) {
+    std::vector<split> all;
+    std::ranges::unique_copy(splits, std::back_inserter(all), [](const split& a, const split& b) { return a.file.path == b.file.path; });
+    return all;
 }
 
 inline std::vector<int> wanted_columns(const arrow::Schema& schema, const column_demand& demand) {
@@ -368,7 +365,8 @@ inline task<inspected_scan> inspect_scan(execution* run, const branch* what, sca
         if (const int index = find_column(*schema, key.column); index >= 0) order = {schema->field(index)->name(), key.is_descending};
     }
     if (prunes_again || order) {  // now that the columns have their final types
-        const listing remaining = remaining_files(all, found.splits, is_schema_known ? all.schema : shared.schema);
+        listing remaining{all.format, {}, is_schema_known ? all.schema : shared.schema, all.partition_schema};
+        for (split& each : first_splits(found.splits)) remaining.files.push_back(std::move(each.file));
         source plain = shared.from;
         if (!is_schema_known) plain.path_column.clear();  // the schema has it already
         inspection pruned = co_await inspect_listing(run, split_bytes, &plain, &remaining, &filter, &order);

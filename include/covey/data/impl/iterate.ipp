@@ -107,7 +107,6 @@ private:
 
 inline task<std::string> fill_queue(std::shared_ptr<execution> run, ordered_queue* queue) {
     environment& env = service_host::of(co_await get_context()).calls().env();
-    co_await list_inputs(run.get());
     const std::shared_ptr<stage> last = co_await prepare_last_stage(run);
     // NOLINTNEXTLINE(cppcoreguidelines-avoid-capturing-lambda-coroutines): it outlives its calls
     const auto produce = [&](std::size_t index) -> task<void> {

@@ -13,17 +13,7 @@ namespace covey::data::detail {
 /// As merged_type, and lists of different fixed sizes become ordinary ones.
 inline type_ptr wider_type(const type_ptr& left, const type_ptr& right) {
     if (left->Equals(*right)) return left;
-    if (left->id() == arrow::Type::STRUCT && right->id() == arrow::Type::STRUCT) {
-        arrow::FieldVector fields = left->fields();
-        for (const auto& field : right->fields()) {
-            const int index = static_cast<const arrow::StructType&>(*left).GetFieldIndex(field->name());
-            const type_ptr type = index < 0 ? field->type() : wider_type(left->field(index)->type(), field->type());
-            if (type == nullptr) return nullptr;
-            (index < 0 ? fields.emplace_back() : fields.begin()[index]) = field->WithType(type);
-        }
-        for (auto& field : fields) field = field->WithNullable(true);
-        return arrow::struct_(fields);
-    }
+    if (left->id() == arrow::Type::STRUCT && right->id() == arrow::Type::STRUCT) return merged_struct(*left, *right, wider_type);
     if (!arrow::is_list(left->id()) || !arrow::is_list(right->id())) return merged_type(left, right);
     const type_ptr element = wider_type(left->field(0)->type(), right->field(0)->type());
     if (element == nullptr) return nullptr;

@@ -15,8 +15,7 @@
 namespace covey::data::detail {
 
 COVEY_INLINE bool mentions(const std::vector<std::string>& names, std::string_view name) {
-    return std::any_of(names.begin(), names.end(),
-                       [name](const std::string& each) { return arrow::internal::AsciiEqualsCaseInsensitive(each, name); });
+    return std::ranges::any_of(names, [name](const std::string& each) { return arrow::internal::AsciiEqualsCaseInsensitive(each, name); });
 }
 
 inline std::string listed(const std::vector<std::string>& names) { return arrow::internal::JoinStrings(names, ", "); }
@@ -365,8 +364,7 @@ private:
     text_uses m_texts;  // of the nodes above the current one
 };
 
-/// `write` is null unless the plan is that of a write.
-inline physical_plan optimize(const plan& what, const sink& output, const std::string& output_name, const output_request* write) {
+COVEY_INLINE physical_plan optimize(const plan& what, const sink& output, const std::string& output_name, const output_request* write) {
     physical_plan made = optimizer(write).run(what, output, output_name);
     made.code = code_of(*what);
     if (output.what != sink::kind::file && output.what != sink::kind::store) return made;
@@ -374,10 +372,6 @@ inline physical_plan optimize(const plan& what, const sink& output, const std::s
     for (const scan_plan* const scan : scans_of(made)) without_paths.operators[scan->id].name = scan_name(*scan, {});
     made.shape = explain(without_paths);
     return made;
-}
-
-COVEY_INLINE physical_plan optimize(const plan& what, const sink& output, const std::string& output_name) {
-    return optimize(what, output, output_name, nullptr);
 }
 
 COVEY_INLINE std::string explain(const physical_plan& what) {

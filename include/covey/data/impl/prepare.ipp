@@ -399,6 +399,7 @@ inline task<bound_branches> bind_last_stage(execution* run, stage_preparer* prep
 }
 
 COVEY_INLINE task<std::shared_ptr<stage>> prepare_last_stage(std::shared_ptr<execution> run) {
+    co_await list_inputs(run.get());
     stage_preparer preparer(run, service_host::of(co_await get_context()).calls().env());
     bound_branches branches = co_await bind_last_stage(run.get(), &preparer);
     co_return preparer.make_stage(run->what.stages.size() - 1, std::move(branches));

@@ -76,15 +76,6 @@ private:
     std::map<std::string, std::uint64_t> m_folders;  // hashes of their real paths
 };
 
-/// Returns the first split of each file that no filter has ruled out.
-inline std::vector<split> first_splits(const inspected_scan& scan) {
-    std::vector<split> all;
-    for (const split& each : scan.splits) {
-        if (all.empty() || all.back().file.path != each.file.path) all.push_back(each);
-    }
-    return all;
-}
-
 /// Reads files on all peers, to complete their entries. There is an offer for each split.
 inline task<void> hash_contents(execution* run, const scan_input* from, const std::vector<split>* splits,
                                 std::vector<offered_file>* offers) {
@@ -133,7 +124,7 @@ inline task<ledger_change> record_load(execution* run, const output_request* req
         const scan_plan* const scan = inputs.all[source].scan;
         if (scan == nullptr) continue;
         const listing& files = run->listings.at(scan);
-        std::vector<split> splits = first_splits(run->inspected.at(scan));
+        std::vector<split> splits = first_splits(run->inspected.at(scan).splits);
         std::vector<offered_file> offers;
         std::int64_t bytes = 0;
         auto describe_files = [&] {

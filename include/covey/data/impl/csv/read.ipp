@@ -53,7 +53,7 @@ inline std::vector<conversion> plan_conversions(const source& from, const dialec
     return plan;
 }
 
-class split_reader final : public file_reader {
+class split_reader final : public batch_reader {
 public:
     split_reader(const source& from, const split& part, const file_request& request)
         : m_path(part.file.path),
@@ -127,7 +127,7 @@ private:
 
 namespace covey::data::detail {
 
-COVEY_INLINE std::unique_ptr<file_reader> open_csv(const source& from, const split& part, const file_request& request) {
+COVEY_INLINE std::unique_ptr<batch_reader> open_csv(const source& from, const split& part, const file_request& request) {
     return std::make_unique<csv::split_reader>(from, part, request);
 }
 

@@ -105,23 +105,26 @@ COVEY_INLINE type_ptr type_named(std::string_view name, const std::string& subje
                      "timestamp, timestamp[ms], timestamp[ms,tz=Europe/Paris] or map<string,TYPE>");
 }
 
+COVEY_INLINE type_ptr merged_struct(const arrow::DataType& left, const arrow::DataType& right,
+                                    type_ptr (*merge)(const type_ptr&, const type_ptr&)) {
+    arrow::FieldVector fields = left.fields();
+    for (const auto& field : right.fields()) {
+        const int index = static_cast<const arrow::StructType&>(left).GetFieldIndex(field->name());
+        const type_ptr type = index < 0 ? field->type() : merge(left.field(index)->type(), field->type());
+        if (type == nullptr) return nullptr;
+        (index < 0 ? fields.emplace_back() : fields.begin()[index]) = arrow::field(field->name(), type);
+    }
+    for (auto& field : fields) field = field->nullable() ? field : field->WithNullable(true);
+    return arrow::struct_(fields);
+}
+
 COVEY_INLINE type_ptr merged_type(const type_ptr& left, const type_ptr& right) {
     if (left->Equals(*right)) return left;
     const bool are_times = is_instant(*left) && is_instant(*right) && zone_of(*left).empty() == zone_of(*right).empty();
     if ((is_number(*left) && is_number(*right)) || are_times || is_uuid(*left) || is_uuid(*right)) {
         return common_type(left, right);
     }
-    if (left->id() == arrow::Type::STRUCT && right->id() == arrow::Type::STRUCT) {
-        arrow::FieldVector fields = left->fields();
-        for (const auto& field : right->fields()) {
-            const int index = static_cast<const arrow::StructType&>(*left).GetFieldIndex(field->name());
-            const type_ptr type = index < 0 ? field->type() : merged_type(left->field(index)->type(), field->type());
-            if (type == nullptr) return nullptr;
-            (index < 0 ? fields.emplace_back() : fields[static_cast<std::size_t>(index)]) = arrow::field(field->name(), type);
-        }
-        for (auto& field : fields) field = field->WithNullable(true);
-        return arrow::struct_(fields);
-    }
+    if (left->id() == arrow::Type::STRUCT && right->id() == arrow::Type::STRUCT) return merged_struct(*left, *right, merged_type);
     if (left->id() == arrow::Type::LIST && right->id() == arrow::Type::LIST) {
         const type_ptr element = merged_type(left->field(0)->type(), right->field(0)->type());
         return element == nullptr ? nullptr : arrow::list(element);

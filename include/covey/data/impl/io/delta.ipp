@@ -269,7 +269,7 @@ struct delta_log {
         for (const arrow::fs::FileInfo& entry : folder.entries()) {
             const std::string name = entry.base_name();
             const std::vector<std::string_view> words = arrow::internal::SplitString(name, '.');
-            const std::int64_t version = number(words.front(), 20);
+            const std::int64_t version = count_in(words.front(), 20);
             if (version < 0 || words.size() < 2 || !entry.IsFile()) continue;
             const input_file file = file_at(folder / name, entry);
             if (words.size() == 2 && words[1] == "json") {
@@ -278,19 +278,12 @@ struct delta_log {
                 continue;
             } else if (words.size() <= 4) {  // the fourth word is a UUID
                 checkpoints[{version, 1}][1] = file;
-            } else if (words.size() == 5 && number(words[2], 10) > 0 && number(words[2], 10) <= number(words[3], 10)) {
-                checkpoints[{version, number(words[3], 10)}][number(words[2], 10)] = file;
+            } else if (words.size() == 5 && count_in(words[2], 10) > 0 && count_in(words[2], 10) <= count_in(words[3], 10)) {
+                checkpoints[{version, count_in(words[3], 10)}][count_in(words[2], 10)] = file;
             }
             latest = std::max(latest, version);
         }
         std::erase_if(checkpoints, [](const auto& each) { return std::ssize(each.second) != each.first.second; });
-    }
-
-    /// Returns the value of a number with this many digits, or -1.
-    static std::int64_t number(std::string_view text, std::size_t digits) {
-        std::int64_t value = -1;
-        const char* end = std::to_address(text.end());
-        return text.size() == digits && std::from_chars(std::to_address(text.begin()), end, value).ptr == end ? value : -1;
     }
 };
 

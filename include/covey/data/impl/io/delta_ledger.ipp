@@ -28,7 +28,7 @@ public:
         std::map<std::int64_t, std::string> committed;
         std::multimap<std::int64_t, std::string> undecided;
         for (const std::string& name : names) {
-            const std::int64_t version = name.size() > id_start && name[0] == 'v' ? delta_log::number(name.substr(1, 20), 20) : -1;
+            const std::int64_t version = name.size() > id_start && name[0] == 'v' ? count_in(name.substr(1, 20), 20) : -1;
             if (version < 0 || version > log.latest || name.find('.') != std::string::npos) continue;
             if (names.contains(name + std::string(mark))) {
                 committed.emplace(version, name);
@@ -109,7 +109,7 @@ private:
             }
             const nlohmann::json& given = json_member(json_member(info, "operationParameters"), "version");
             const std::string text = given.is_string() ? given.get<std::string>() : given.dump();
-            const std::int64_t restored = delta_log::number(text, text.size());
+            const std::int64_t restored = count_in(text);
             if (restored < 0 || restored >= version) {
                 fail(commit->second.path,
                      "the table was restored to a time, so its ledger cannot follow; restore it again by the number of that version");

@@ -37,7 +37,7 @@ inline file_layout inspect_ipc(const input_file& file, std::int64_t split_bytes)
     return layout;
 }
 
-class ipc_reader final : public file_reader {
+class ipc_reader final : public batch_reader {
 public:
     ipc_reader(const split& part, const file_request& request) : m_part(part), m_skipped(request.skipped), m_next(part.begin) {
         arrow::ipc::IpcReadOptions options = ipc_options();

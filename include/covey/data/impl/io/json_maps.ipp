@@ -73,13 +73,8 @@ inline type_ptr json_map_of(const arrow::FieldVector& members) {
     return arrow::map(arrow::utf8(), common);
 }
 
-inline type_ptr merged_json_structs(const arrow::StructType& left, const arrow::StructType& right) {
-    arrow::FieldVector fields = left.fields();
-    for (const auto& field : right.fields()) {
-        const int index = left.GetFieldIndex(field->name());
-        const type_ptr type = index < 0 ? field->type() : merged_json_type(left.field(index)->type(), field->type());
-        (index < 0 ? fields.emplace_back() : fields[static_cast<std::size_t>(index)]) = arrow::field(field->name(), type);
-    }
+inline type_ptr merged_json_structs(const arrow::DataType& left, const arrow::DataType& right) {
+    const arrow::FieldVector fields = merged_struct(left, right, merged_json_type)->fields();
     const std::size_t fewer = std::min(left.fields().size(), right.fields().size());
     const bool keeps_growing = fields.size() > std::max({left.fields().size(), right.fields().size(), sparse_keys_max, 8 * fewer});
     if (fields.size() > (keeps_growing ? mixed_keys_max : struct_keys_max)) return json_map_of(fields);
@@ -96,8 +91,7 @@ inline type_ptr merged_json_type(const type_ptr& left, const type_ptr& right) {
         if (either(arrow::float64())) return either(arrow::int64()) ? arrow::float64() : mixed_type();
         return either(arrow::int64()) && either(wide_integer_type()) ? wide_integer_type() : arrow::decimal128(decimal_digits_max, 0);
     }
-    if (left->id() == arrow::Type::STRUCT && right->id() == arrow::Type::STRUCT)
-        return merged_json_structs(static_cast<const arrow::StructType&>(*left), static_cast<const arrow::StructType&>(*right));
+    if (left->id() == arrow::Type::STRUCT && right->id() == arrow::Type::STRUCT) return merged_json_structs(*left, *right);
     if (left->id() == arrow::Type::LIST && right->id() == arrow::Type::LIST)
         return arrow::list(merged_json_type(left->field(0)->type(), right->field(0)->type()));
     if (left->id() != arrow::Type::MAP && right->id() != arrow::Type::MAP) return mixed_type();

@@ -148,15 +148,7 @@ inline type_ptr json_type(const nlohmann::ordered_json& value) {
 
 /// Adds columns to `columns`.
 inline void merge_json_columns(const arrow::FieldVector& found, schema_ptr& columns) {
-    arrow::FieldVector fields = columns->fields();
-    for (const auto& field : found) {
-        if (const int index = columns->GetFieldIndex(field->name()); index >= 0) {
-            fields.begin()[index] = field->WithType(merged_json_type(columns->field(index)->type(), field->type()));
-        } else {
-            fields.push_back(field);
-        }
-    }
-    columns = arrow::schema(std::move(fields));
+    columns = arrow::schema(merged_struct(arrow::StructType(columns->fields()), arrow::StructType(found), merged_json_type)->fields());
 }
 
 /// The same for the columns of the records. Those that are malformed are left to the reader.

@@ -1,17 +1,12 @@
 // Cutting text files into lines. A split is a range of bytes, and owns the lines that start in it.
 #pragma once
 
-#include <covey/data/detail/text_decoder.hpp>
 #include <covey/data/impl/io/bad_input.ipp>
-
-#include <arrow/util/utf8.h>
 
 #include <limits>
 #include <optional>
 
 namespace covey::data::detail::io {
-
-inline constexpr std::string_view utf8_mark = "\xEF\xBB\xBF";
 
 /// Reads a file, or the rest of it, as UTF-8 without a byte order mark. A file that starts with the mark of UTF-16 is converted.
 class text_input {
@@ -186,7 +181,7 @@ private:
 };
 
 /// The base of formats that have a record per line.
-class line_format_reader : public file_reader {
+class line_format_reader : public batch_reader {
 public:
     line_format_reader(const split& part, file_request request) : m_file(part.file), m_request(std::move(request)), m_lines(part) {}
 

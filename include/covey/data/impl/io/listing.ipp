@@ -105,19 +105,16 @@ inline file_format detect_format(const std::vector<found_files>& all) {
     if (filled == all.end()) return file_format::parquet;
     const std::string& first = filled->files.begin()->first;
     const file_format format = format_of(first);
-    const auto check_format = [&](const input_file& file) {
-        const file_format own = format_of(file.path);
-        if (own == file_format::automatic) {
-            fail(file.path,
-                 "cannot tell the format from the file's extension; name the format, or select files that end in .parquet, "
-                 ".csv, .tsv, .jsonl, .json, .arrow, .tar or .txt with a glob");
-        }
-        if (own != format) {
-            fail(file.path, "the file has a different format than " + first + "; select one format with a glob");
-        }
-    };
     for (const found_files& found : all) {
-        for (const auto& entry : found.files) check_format(entry.second);
+        for (const auto& [path, file] : found.files) {
+            const file_format own = format_of(path);
+            if (own == file_format::automatic) {
+                fail(path,
+                     "cannot tell the format from the file's extension; name the format, or select files that end in .parquet, "
+                     ".csv, .tsv, .jsonl, .json, .arrow, .tar or .txt with a glob");
+            }
+            if (own != format) fail(path, "the file has a different format than " + first + "; select one format with a glob");
+        }
     }
     return format;
 }

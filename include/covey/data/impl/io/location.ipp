@@ -2,6 +2,7 @@
 #pragma once
 
 #include <covey/data/detail/format.hpp>
+#include <covey/data/detail/text_decoder.hpp>
 #include <covey/data/impl/io/s3.ipp>
 
 #include <arrow/buffer.h>
@@ -10,7 +11,6 @@
 #include <arrow/io/compressed.h>
 #include <arrow/util/compression.h>
 #include <arrow/util/string.h>
-#include <arrow/util/utf8.h>
 
 #include <algorithm>
 #include <array>
@@ -29,11 +29,6 @@ inline constexpr std::int64_t batch_rows_max = 65536;
 inline std::string in_quotes(std::string_view text) { return '"' + std::string(text) + '"'; }
 inline std::string base_name(std::string_view path) { return std::string(path.substr(path.rfind('/') + 1)); }
 inline bool is_hidden(std::string_view name) { return name.starts_with('.') || name.starts_with('_'); }
-
-inline bool is_utf8(std::string_view text) {
-    arrow::util::InitializeUTF8();
-    return arrow::util::ValidateUTF8(text);
-}
 
 /// Returns a path as the value of a text column. One that is not UTF-8 becomes a file:// URI, which `locate` accepts.
 inline std::string path_text(const std::string& path) {

@@ -25,11 +25,11 @@ public:
             const std::string name = m_names.emplace_back(entry.base_name());
             const std::vector<std::string_view> words = arrow::internal::SplitString(name, '.');
             if (words.size() != 5) continue;
-            const std::int64_t generation = number(words[0]);
+            const std::int64_t generation = count_in(words[0]);
             const std::string prefix = name.substr(0, words[0].size() + words[1].size() + 2);
             std::map<std::int64_t, std::string>& pieces = generations[{generation, prefix}];
-            pieces.emplace(number(words[2]), words[4]);
-            if (std::ssize(pieces) != number(words[3]) || generation <= m_generation) continue;
+            pieces.emplace(count_in(words[2]), words[4]);
+            if (std::ssize(pieces) != count_in(words[3]) || generation <= m_generation) continue;
             m_generation = generation;
             m_prefix = prefix;
             m_text.clear();
@@ -87,13 +87,6 @@ public:
 
 private:
     location folder() const { return m_dataset / manifest_folder_name; }
-
-    /// Returns -1 for other text.
-    static std::int64_t number(std::string_view text) {
-        int value = -1;
-        std::from_chars(std::to_address(text.begin()), std::to_address(text.end()), value);
-        return value;
-    }
 
     static std::string compressed(const std::string& text) {
         if (!arrow::util::Codec::IsAvailable(arrow::Compression::GZIP)) return text;

@@ -40,9 +40,9 @@ inline schema_ptr with_periods_marked(const nlohmann::json& frame, const arrow::
 }
 
 /// Adds the index to the batches of a reader that leaves out no row.
-class indexed_reader final : public file_reader {
+class indexed_reader final : public batch_reader {
 public:
-    indexed_reader(std::unique_ptr<file_reader> rows, range_index index, std::int64_t first_row)
+    indexed_reader(std::unique_ptr<batch_reader> rows, range_index index, std::int64_t first_row)
         : m_rows(std::move(rows)), m_index(std::move(index)), m_next_row(first_row) {}
 
     batch next() override {
@@ -56,7 +56,7 @@ public:
     std::string position(std::int64_t row) const override { return m_rows->position(row); }
 
 private:
-    std::unique_ptr<file_reader> m_rows;
+    std::unique_ptr<batch_reader> m_rows;
     range_index m_index;
     std::int64_t m_next_row;
 };

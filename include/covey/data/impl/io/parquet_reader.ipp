@@ -162,7 +162,7 @@ inline file_layout inspect_parquet(const input_file& file, std::int64_t split_by
     return layout;
 }
 
-class parquet_reader final : public file_reader {
+class parquet_reader final : public batch_reader {
 public:
     parquet_reader(const split& part, file_request request)
         : m_part(part),

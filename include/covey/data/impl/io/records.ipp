@@ -3,6 +3,7 @@
 
 #include <covey/data/impl/io/partitions.ipp>
 #include <covey/util/hex.hpp>
+#include <covey/util/read_number.hpp>
 #include <covey/wire/json.hpp>
 
 #include <arrow/util/base64.h>
@@ -72,6 +73,13 @@ struct write_record {
     std::vector<std::string> publishing{};  ///< on S3: files to remove if the manifest was not written
     std::vector<std::string> replaced{};    ///< on S3: files to remove if it was
 };
+
+/// Returns the value of a number, which has this many digits unless that is 0. Returns -1 for other text.
+inline std::int64_t count_in(std::string_view text, std::size_t digits = 0) {
+    std::uint64_t value = UINT64_MAX;
+    const bool is_whole = util::read_number(text, value).ptr == std::to_address(text.end());
+    return is_whole && value < INT64_MAX && (digits == 0 || text.size() == digits) ? static_cast<std::int64_t>(value) : -1;
+}
 
 /// Writes hashes as 16 digits each.
 inline std::string hashes_text(std::span<const std::uint64_t> hashes) {

@@ -80,8 +80,8 @@ public:
                 case file_format::json_lines: m_reader = std::make_unique<json_reader>(part, wanted, *m_all_columns, from); break;
                 case file_format::ipc: m_reader = std::make_unique<ipc_reader>(part, wanted); break;
                 case file_format::text: m_reader = std::make_unique<text_reader>(part, wanted); break;
-                case file_format::binary: m_reader = std::make_unique<binary_reader>(part, wanted); break;
-                case file_format::documents: m_reader = std::make_unique<document_reader>(part); break;
+                case file_format::binary:
+                case file_format::documents: m_reader = std::make_unique<whole_file_reader>(part, wanted, format); break;
                 case file_format::tar: m_reader = open_tar(part, wanted); break;
                 default: throw std::invalid_argument("the split has no file format");
             }
@@ -257,7 +257,7 @@ private:
     schema_ptr m_schema;
     std::vector<column> m_columns;
     std::int64_t m_constant_bytes = 0;  // per row
-    std::unique_ptr<file_reader> m_reader;
+    std::unique_ptr<batch_reader> m_reader;
     schema_ptr m_own_schema;
     batch m_own;  // the last batch of the file, of which m_used rows are converted, m_step at a time
     std::int64_t m_used = 0;

@@ -182,7 +182,7 @@ inline file_layout inspect_tar(const input_file& file, std::int64_t split_bytes)
     return layout;
 }
 
-class tar_reader final : public file_reader {
+class tar_reader final : public batch_reader {
 public:
     tar_reader(const split& part, const file_request& request)
         : m_path(part.file.path),
@@ -264,7 +264,7 @@ private:
     std::exception_ptr m_failure;     // follows that batch
 };
 
-inline std::unique_ptr<file_reader> open_tar(const split& part, const file_request& request) {
+inline std::unique_ptr<batch_reader> open_tar(const split& part, const file_request& request) {
     return std::make_unique<tar_reader>(part, request);
 }
 inline void require_tar() {}
@@ -275,7 +275,7 @@ inline void require_tar() {}
     throw data_error("this build of covey::data cannot read tar archives; install libarchive (Debian: libarchive-dev), and rebuild it");
 }
 inline file_layout inspect_tar(const input_file& /*file*/, std::int64_t /*split_bytes*/) { require_tar(); }
-inline std::unique_ptr<file_reader> open_tar(const split& /*part*/, const file_request& /*request*/) { require_tar(); }
+inline std::unique_ptr<batch_reader> open_tar(const split& /*part*/, const file_request& /*request*/) { require_tar(); }
 
 #endif
 

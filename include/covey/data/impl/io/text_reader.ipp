@@ -55,50 +55,37 @@ inline file_layout inspect_whole(const input_file& file, schema_ptr columns) {
     return {std::move(columns), {{.file = file, .end = file.size, .rows = 1, .bytes = file.size + std::ssize(file.path)}}};
 }
 
-class binary_reader final : public file_reader {
+/// Returns the text even if no column needs it, so that all plans skip the same files.
+inline std::string read_document(const input_file& file) {
+    text_input input(file, 0);
+    std::string text;
+    while (input.read(text, std::clamp<std::int64_t>(file.size, 4096, 1 << 20))) check_fits_in_row(file, std::ssize(text));
+    if (text.contains('\0')) fail(file.path, "the file is binary, or UTF-16 without a byte order mark; save it as UTF-8");
+    if (!is_utf8(text)) fail(file.path, "the file is not valid UTF-8; save it as UTF-8");
+    return text;
+}
+
+/// Reads a binary file or a document.
+class whole_file_reader final : public batch_reader {
 public:
-    binary_reader(const split& part, const file_request& request)
-        : m_file(part.file), m_wants_bytes(find_column(*request.columns, "bytes") >= 0) {}
+    whole_file_reader(const split& part, const file_request& request, file_format format)
+        : m_file(part.file), m_is_text(format == file_format::documents), m_wants_bytes(find_column(*request.columns, "bytes") >= 0) {}
 
     batch next() override {
         if (std::exchange(m_done, true)) return nullptr;
+        const auto text = [](std::string value) { return one_value<arrow::StringArray>(arrow::Buffer::FromString(std::move(value))); };
+        if (m_is_text) return arrow::RecordBatch::Make(document_schema(), 1, {text(path_text(m_file.path)), text(read_document(m_file))});
         const auto contents =
             m_wants_bytes ? value_of(open_file(m_file)->ReadAt(0, m_file.size), "cannot read the file") : arrow::Buffer::FromString("");
-        return arrow::RecordBatch::Make(
-            binary_schema(), 1,
-            {one_value<arrow::StringArray>(arrow::Buffer::FromString(path_text(m_file.path))), one_value<arrow::BinaryArray>(contents)});
+        return arrow::RecordBatch::Make(binary_schema(), 1, {text(path_text(m_file.path)), one_value<arrow::BinaryArray>(contents)});
     }
 
     std::string position(std::int64_t) const override { return {}; }
 
 private:
     input_file m_file;
+    bool m_is_text;
     bool m_wants_bytes;
-    bool m_done = false;
-};
-
-/// Reads the text even if no column needs it, so that all plans skip the same files.
-class document_reader final : public file_reader {
-public:
-    explicit document_reader(const split& part) : m_file(part.file) { arrow::util::InitializeUTF8(); }
-
-    batch next() override {
-        if (std::exchange(m_done, true)) return nullptr;
-        text_input input(m_file, 0);
-        std::string text;
-        while (input.read(text, std::clamp<std::int64_t>(m_file.size, 4096, 1 << 20))) check_fits_in_row(m_file, std::ssize(text));
-        if (text.find('\0') != std::string::npos)
-            fail(m_file.path, "the file is binary, or UTF-16 without a byte order mark; save it as UTF-8");
-        if (!arrow::util::ValidateUTF8(text)) fail(m_file.path, "the file is not valid UTF-8; save it as UTF-8");
-        return arrow::RecordBatch::Make(document_schema(), 1,
-                                        {one_value<arrow::StringArray>(arrow::Buffer::FromString(path_text(m_file.path))),
-                                         one_value<arrow::StringArray>(arrow::Buffer::FromString(std::move(text)))});
-    }
-
-    std::string position(std::int64_t) const override { return {}; }
-
-private:
-    input_file m_file;
     bool m_done = false;
 };
 
