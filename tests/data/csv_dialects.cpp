@@ -82,6 +82,22 @@ TEST_CASE("CSV titles above the header are left out", "[data][csv]") {
     check_error("a,b\nx,y,z\nu,v,w\n", 2, {"expected 2 fields but found 3", "csv.skip_lines"});
 }
 
+TEST_CASE("one column of CSV whose values have another delimiter is not split", "[data][csv]") {
+    const std::string bar = GENERATE("|", ";", "\t");
+    const auto check_column = [](const strings& values, const settings& how = {}) {
+        std::string text = "tags\n";
+        for (const std::string& each : values) text += each + "\n";
+        check_table(text, "tags: string", values, how);
+    };
+    check_column({"Action" + bar + "Drama", "Comedy" + bar + "Drama", "War"});
+    check_column({"a" + bar + "b", "c" + bar + "d" + bar + "e", "f" + bar + "2", "g" + bar + "h"});
+    const strings pairs{"red" + bar + "blue", "sale" + bar + "2024", "new" + bar + "old"};
+    check_error("tags\n" + pairs[0] + "\n" + pairs[1] + "\n" + pairs[2] + "\n", 1, {"csv.skip_lines", "csv.delimiter"});
+    check_column(pairs, {.csv = {.skip_lines = 0}});
+    check_table("Sales\nid" + bar + "n\na" + bar + "1\nb" + bar + "NA\n", "id: string, n: int64", {"a|1", "b|~"});
+    check_error("Sales\nid" + bar + "n\na" + bar + "1\nb\n", 4, {"expected 2 fields"});
+}
+
 TEST_CASE("CSV headers", "[data][csv]") {
     check_table("a,a,,a_2,a\n1,2,3,4,5\n", "a: int64, a_3: int64, column_3: int64, a_2: int64, a_4: int64", {"1|2|3|4|5"});
     check_table(",value\n0,x\n", "column_1: int64, value: string", {"0|x"});

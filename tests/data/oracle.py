@@ -221,6 +221,16 @@ def check_appends(rng, folder, drivers, _):
     drivers[0].write(folder / "in", table, mode="append", resume=True, **{"as": "delta"})
     same(rows_of(drivers[0].read(table, folder)[0]), rows_of(pyarrow.Table.from_pylist(model)))
 
+    # The ledger cannot tell which rows the table has after an overwrite, or after a restore that the log has lost.
+    if rng.random() < 0.5:
+        deltalake.write_deltalake(table, pyarrow.Table.from_pylist(model[:-1]), mode="overwrite")
+    else:
+        deltalake.DeltaTable(table).restore(version)
+        deltalake.DeltaTable(table).alter.set_table_properties({"delta.logRetentionDuration": "interval 0 seconds"})
+        forget_commits(table)
+    assert "has been overwritten" in drivers[0].ask(folder / "in", table, mode="append", resume=True, **{"as": "delta"})["error"]
+    same(rows_of(drivers[0].read(table, folder)[0]), rows_of(pyarrow.Table.from_pylist(model[:-1])))
+
 
 def forget_commits(table):
     deltalake.DeltaTable(table).create_checkpoint()
@@ -278,8 +288,6 @@ def check_text_tables(rng, folder, drivers, _):
         expected = [{"text": row["text"] or ""} for row in rows] if quotes_nulls else rows
         (folder / "result.parquet").unlink(missing_ok=True)
         answer = drivers[0].ask(path, folder / "result.parquet")
-        if names == ["text"] and delimiter == "," and "cannot tell" in answer.get("error", ""):
-            continue  # one column in which most lines have semicolons or tabs may also be a title above several
         is_table_without_quoting = all(line.count("\t") == len(names) - 1 for line in path.read_text().splitlines())
         if delimiter == "\t" and is_table_without_quoting and "csv.quoting" in answer.get("error", ""):
             continue

@@ -74,7 +74,7 @@ public:
     }
 
     /// Moves the rows of all files to one, as a compaction does. With `changes_rows` it says that it has done more.
-    void compact(bool changes_rows = false) const {
+    void compact(bool changes_rows = false, const nlohmann::json& info = nlohmann::json::object()) const {
         const auto live = files_at(versions() - 1);
         if (live.empty()) return;
         const std::string name = "other" + std::to_string(versions()) + ".parquet";
@@ -82,7 +82,7 @@ public:
         std::string actions =
             nlohmann::json{{"add", {{"path", name}, {"size", fs::file_size(file)}, {"dataChange", changes_rows}}}}.dump() + "\n";
         for (const auto& each : live) actions += removal(each.first, changes_rows);
-        commit(actions);
+        commit(nlohmann::json{{"commitInfo", info}}.dump() + "\n" + actions);
     }
 
     void restore(int version) const {
@@ -474,6 +474,17 @@ TEST_CASE_METHOD(nightly_fixture, "an append stops after a load or a change of p
     CHECK_THAT(write(plan(1), {.feed = "x"}), Contains("need `append` and `resume`"));
 }
 
+TEST_CASE_METHOD(nightly_fixture, "`new_files_only` leaves out what other feeds have added since", "[data]") {
+    const data::write_options other{.resume = true, .append = true, .new_files_only = true, .feed = "other"};
+    for (const int next : {1, 2, 3, 4}) {
+        add("a", next);
+        CHECK(write(plan(next % 2), next % 2 == 0 ? other : only_new).empty());
+    }
+    CHECK(write(plan(1), only_new).empty());
+    CHECK(write(plan(1)).empty());
+    CHECK(stored() == numbers{1, 2, 3, 4});
+}
+
 TEST_CASE_METHOD(nightly_fixture, "an append goes on after a rebuild, and refuses the files whose rows it may have dropped", "[data]") {
     add("a", 1);
     add("a", 2);
@@ -655,6 +666,31 @@ TEST_CASE_METHOD(fixture, "a table's ledger follows a restore, and a write that 
     other.append(-1);
     CHECK(append().empty());
     CHECK(stored() == numbers{-1, 100, 200, 300});
+}
+
+TEST_CASE_METHOD(fixture, "an append stops after another tool's overwrite, but not after one that only compacts", "[data]") {
+    const other_writer other(folder, "out");
+    const auto write = [&](const data::write_options& options) { return run(data::read(in).write_delta(out, options)).failure; };
+    const data::write_options append{.resume = true, .append = true};
+    const data::write_options only_new{.resume = true, .append = true, .new_files_only = true};
+    const nlohmann::json info = nlohmann::json::parse(GENERATE(as<std::string>(), R"({"operationParameters": {"mode": "Overwrite"}})",
+                                                               R"({"operation": "CREATE OR REPLACE TABLE AS SELECT"})"));
+    write_input(1, 1);
+    CHECK(write(append).empty());
+    other.compact(false, info);
+    write_input(2, 1);
+    CHECK(write(append).empty());
+    other.compact(true, info);
+    other.append(-1);
+    write_input(3, 1);
+    CHECK_THAT(write(append), Contains("has been overwritten"));
+    CHECK(run(data::read(folder.write("4.csv", "value\n400\n")).write_delta(out, {.append = true})).failure.empty());
+    CHECK_THAT(write(only_new), Contains("1001.jsonl") && Contains("only some rows"));
+    CHECK(stored() == numbers{-1, 100, 200, 400});
+    CHECK(write({.overwrite = true}).empty());
+    write_input(5, 1);
+    CHECK(write(only_new).empty());
+    CHECK(stored() == numbers{100, 200, 300, 500});
 }
 
 TEST_CASE_METHOD(fixture, "a large row group is resumed in parts, and its rows keep their places", "[data]") {

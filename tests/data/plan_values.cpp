@@ -100,6 +100,71 @@ TEST_CASE_METHOD(fixture, "the order of a column of numbers and words is refused
     }
 }
 
+TEST_CASE_METHOD(fixture, "numbers that stay text, in a column or a Hive key, have no order until their type is declared", "[data]") {
+    const std::string huge = "18446744073709551615";
+    const std::string file = folder.write("a.csv", "k\n5\n" + huge + "\n900\n");
+    CHECK_THAT(failure_of(peers[0], data::read(file).aggregate(data::max("k")).collect()), Contains("k=string"));
+    CHECK(rows_of(data::read(file, {.column_types = "k=uint64"}).sort("k")) == strings{"5", "900", huge});
+    const auto with_keys = [&](const strings& keys, const std::string& text) {
+        std::filesystem::remove_all(folder.file("hive"));
+        for (const std::string& key : keys) folder.write("hive/k=" + key + "/a.csv", text);
+        return folder.file("hive");
+    };
+    for (const std::string other : {"unknown", "NA", "9.5", huge.c_str()}) {
+        for (const char* text : {"id\n1\n", "id,k\n1,x\n"}) {
+            const std::string path = with_keys({"9", "10", other}, text);
+            CHECK_THAT(failure_of(peers[0], data::read(path).sort("k").collect()), Contains("k=string"));
+            CHECK_THAT(failure_of(peers[0], data::read(path).filter(col("k") > "9").collect()), Contains("k=string"));
+            CHECK(rows_of(data::read(path).filter(col("k") == other)) == strings{"1|" + other});
+        }
+    }
+    CHECK(rows_of(data::read(with_keys({"9.5", "10"}, "id\n1\n"), {.column_types = "k=double"}).sort("k")) == strings{"1|9.5", "1|10"});
+    CHECK(rows_of(data::read(with_keys({"09", "10"}, "id\n1\n")).sort("k")) == strings{"1|09", "1|10"});
+}
+
+struct output_fixture : fixture {
+    /// Returns the error, or "no failure".
+    std::string append(const data::dataset<>& rows) {
+        const data::write_options options{.append = true};
+        return failure_of(peers[0], is_delta ? rows.write_delta(out, options) : rows.write_parquet(out, options));
+    }
+    data::dataset<> csv(const std::string& text, const data::read_options& options = {}) {
+        return data::read(folder.write(std::to_string(++files) + ".csv", text), options);
+    }
+
+    bool is_delta = GENERATE(false, true);
+    std::string out = folder.file("out");
+    int files = 0;
+};
+
+TEST_CASE_METHOD(output_fixture, "missing values do not decide the type of an append's output", "[data]") {
+    for (const std::string missing : {"NA", "\"\"", " "}) CHECK_THAT(append(csv("id,p\n1," + missing + "\n")), Contains("p=double"));
+    CHECK_THAT(failure_of(peers[0], csv("id,p\n1,NA\n").write_delta(out)), Contains("p=double"));
+    CHECK_FALSE(std::filesystem::exists(out));
+    CHECK(append(csv("id,p,unused\n1,NA,NA\n", {.column_types = "p=int64"}).drop("unused")) == "no failure");
+    for (const char* text : {"id,p\n2,9\n3,10\n", "id,p\n4,NA\n"}) CHECK(append(csv(text)) == "no failure");
+    CHECK_THAT(append(csv("id,p\n5,9.5\n")), Contains("line 2") && Contains("`overwrite`") && !Contains("p=string"));
+    CHECK(rows_of(data::read(out).sort("p", "id")) == strings{"2|9", "3|10", "1|null", "4|null"});
+}
+
+TEST_CASE_METHOD(output_fixture, "an append gives a renamed column the type of its new name", "[data]") {
+    const auto swapped = [](const data::dataset<>& rows) { return rows.rename("n", "m").sort("m").drop("z").rename("zip", "n"); };
+    for (const char* row : {"1,01234,a\n", "2,91234,b\n", "3,1.50,NA\n"})
+        CHECK(append(swapped(csv(std::string("n,zip,z\n") + row))) == "no failure");
+    CHECK(rows_of(data::read(out).sort("m")) == strings{"1|01234", "2|91234", "3|1.50"});
+}
+
+TEST_CASE_METHOD(output_fixture, "an append gives the right side of a join the types of its own columns", "[data]") {
+    const auto joined = [&](const std::string& left, const std::string& right) {
+        const auto words = csv("id,v\n" + left.substr(0, left.find(',')) + ",word\n");
+        return csv("id,v\n" + left).join(csv("id,v,w\n" + right), "id").join(words, data::join_kind::semi, "id");
+    };
+    CHECK(append(joined("01,10\n", "01,one,007\n")) == "no failure");
+    CHECK(append(joined("2,20\n", "2,two,1.50\n")) == "no failure");
+    CHECK(append(joined("3,30\n", "3,3.0,8\n")) == "no failure");
+    CHECK(rows_of(data::read(out).sort("v")) == strings{"01|10|one|007", "2|20|two|1.50", "3|30|3.0|8"});
+}
+
 TEST_CASE_METHOD(fixture, "an append parses text with the types of its output", "[data]") {
     const std::string first = folder.write("1.csv", "zip,price,n\n01067,1.5,1\n");
     for (const auto write : {&data::dataset<>::write_parquet, &data::dataset<>::write_delta}) {

@@ -36,9 +36,13 @@ void initialize_arrow();
 int find_column(const arrow::Schema& schema, std::string_view name);
 /// The same, but throws data_error, which lists the columns.
 int column_index(const arrow::Schema& schema, std::string_view name);
+/// Returns the indices of all columns that have one of these names, in any letter case.
+std::vector<int> columns_named(const arrow::Schema& schema, const std::vector<std::string>& names);
 /// Returns "a: int64, b: string".
 std::string describe(const arrow::Schema& schema);
 
+/// Returns a list, map or struct with other fields, and any other type as it is.
+type_ptr with_fields(const type_ptr& type, const arrow::FieldVector& fields);
 /// Returns the type that the engine uses in place of `type`: without dictionaries, views and extension types other than UUID, at any
 /// depth.
 type_ptr plain_type(const type_ptr& type);

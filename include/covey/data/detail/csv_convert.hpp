@@ -220,9 +220,13 @@ private:
     }
 
     void reject(std::string_view text) {
+        const std::string remedy = explain(text);
+        // An inferred type holds every value, so one that is not declared either is that of an append's output.
+        const bool is_of_output = !m_how->declared && remedy.ends_with("correct it");
         m_rows->reject("the value " + excerpt(text) + " in column " + excerpt(m_how->name) + " cannot be read as " +
-                       m_how->type->ToString() + explain(text) + ", or give the column another type in column_types, such as " +
-                       excerpt(m_how->name + "=string"));
+                       m_how->type->ToString() + remedy +
+                       (is_of_output ? ". An append keeps its output's types; to change one, write with `overwrite` and column_types"
+                                     : ", or give the column another type in column_types, such as " + excerpt(m_how->name + "=string")));
     }
 
     parsed_rows* m_rows;

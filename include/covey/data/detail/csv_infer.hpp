@@ -71,7 +71,8 @@ private:
         using kind = value_kinds::kind;
         constexpr std::size_t digits_max = decimal_digits_max + 1;
         if (found.has_exponent && !found.as_float<double>()) return kind::word;
-        if (found.is_code() || (found.exceeds_double() && !found.whole_as<std::int64_t>())) return kind::code;
+        if (found.is_code()) return kind::code;
+        if (found.exceeds_double() && !found.whole_as<std::int64_t>()) return kind::huge_integer;
         m_kinds.add(
             {0, static_cast<int>(std::min(found.whole.size(), digits_max)), static_cast<int>(std::min(found.fraction.size(), digits_max))});
         if (found.is_integer()) return found.exceeds_double() ? kind::large_integer : kind::integer;

@@ -46,7 +46,8 @@ struct head_table {
     char delimiter = ',';
     bool padded = false;
     std::vector<head_record> records{};
-    std::size_t width = 1;  ///< the most common field count above 1, or 1 if the delimiter does not appear to separate columns
+    std::size_t width = 1;           ///< the most common field count above 1, or 1 if the delimiter does not appear to separate columns
+    bool may_be_one_column = false;  ///< that is a valid reading too, and no column of data speaks against it
 };
 
 /// Parses the first record of `text` and removes it.
@@ -125,6 +126,18 @@ inline head_table split_head(std::string_view text, bool complete, std::int64_t 
     return table;
 }
 
+/// Returns true if one of the columns has only data, such as numbers, in the records of that width.
+inline bool has_column_of_data(std::span<const head_record> rows, std::size_t width) {
+    std::vector<unsigned> kinds(width);
+    for (const head_record& row : rows) {
+        for (std::size_t i = 0; i < width && row.fields.size() == width; ++i) {
+            const std::string_view text = trimmed(row.fields[i].text);
+            kinds[i] |= text.empty() || is_null_word(text) ? 0U : looks_like_data(text) ? 1U : 2U;
+        }
+    }
+    return std::ranges::contains(kinds, 1U);
+}
+
 /// Tries each delimiter, and returns the table of the one that leaves the fewest records unsplit or irregular.
 inline head_table choose_delimiter(std::string_view text, bool complete, std::int64_t line, const csv_read_options& options) {
     const auto rank = [](const head_table& table) {
@@ -144,7 +157,18 @@ inline head_table choose_delimiter(std::string_view text, bool complete, std::in
         if (delimiter == options.decimal_point && (table.records.empty() || table.records[0].fields.size() == 1)) continue;
         if (table.width > 1 && (!best || rank(table) < rank(*best))) best = std::move(table);
     }
-    return best ? *std::move(best) : split_head(text, complete, line, options.decimal_point == ',' ? ';' : ',', options);
+    if (best && best->records[0].fields.size() > 1) return *std::move(best);
+    head_table plain = split_head(text, complete, line, options.decimal_point == ',' ? ';' : ',', options);
+    if (!best) return plain;
+
+    // The first line is a title, or the name of one column whose values have the delimiter.
+    const auto is_one_value = [](const head_record& each) { return each.fields.size() == 1 && each.fault == quote_fault::none; };
+    if (!std::ranges::all_of(plain.records, is_one_value)) return *std::move(best);
+    const auto names_in = [&best](const head_record& each) { return each.fields.size() == best->width ? each.filled : 0; };
+    const std::span<const head_record> rows(std::ranges::max_element(best->records, {}, names_in) + 1, best->records.end());
+    best->may_be_one_column = !has_column_of_data(rows, best->width);
+    const bool is_ragged = std::ranges::any_of(rows, [&best](const head_record& each) { return each.fields.size() != best->width; });
+    return options.skip_lines >= 0 || (best->may_be_one_column && is_ragged) ? std::move(plain) : *std::move(best);
 }
 
 inline std::string two_headers(std::int64_t other_line) {
@@ -175,7 +199,8 @@ inline std::size_t find_header(const head_table& table, const std::string& path)
     if (full != records.end() && full->after_blank && full->filled == full->extent && heads_data(full)) {
         return static_cast<std::size_t>(full - records.begin());
     }
-    if (!std::all_of(records.begin(), first, is_comment) && !heads_data(first) && (!first->after_blank || first->has_data)) {
+    const bool is_header = heads_data(first) && !table.may_be_one_column;
+    if (!std::all_of(records.begin(), first, is_comment) && !is_header && (!first->after_blank || first->has_data)) {
         fail_at(path, records[0].line,
                 two_headers(first->line) + ", or csv.delimiter if " + literal(table.delimiter) + " does not separate the columns");
     }

@@ -138,7 +138,7 @@ public:
     std::map<const scan_plan*, std::string> earlier_columns;  ///< saved; of the files that an append has taken out of a listing
     std::set<const branch*> omitted;                          ///< the inputs other than files whose rows an append has added before
     std::vector<std::string> mixed_columns;                   ///< of the sources; see mixed_key
-    std::string appended_columns;                             ///< saved; of the output that the result is added to
+    std::string appended_columns;                             ///< saved; of the output, if it is appended to or is a Delta table
     std::vector<std::string> typed_keys;                      ///< the Hive keys that have the type that is stored or inferred
     std::vector<std::string> plain_keys;                      ///< those that the plan needs as their folders spell them
     std::uint64_t fingerprint = 0;                            ///< of the plan and all its input, if the result is written or stored

@@ -89,6 +89,8 @@ std::vector<row_test> leading_tests(const std::vector<step>& steps, const schema
 /// Returns the columns of a source whose types do not depend on the files' contents.
 schema_ptr known_columns(const source& from, const listing& files);
 
+/// Returns true if the schema has columns of exactly the names in the condition.
+bool has_columns_of(const arrow::Schema& schema, const expression& condition);
 /// Returns true if statistics could show that no row with these columns passes the filter.
 bool can_prune(const expression& filter, const schema_ptr& schema);
 

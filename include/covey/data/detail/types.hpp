@@ -7,6 +7,7 @@
 #include <arrow/type_traits.h>
 #include <arrow/util/bit_util.h>
 
+#include <algorithm>
 #include <cstdint>
 #include <cstring>
 #include <optional>
@@ -23,6 +24,11 @@ inline bool is_exact_number(const arrow::DataType& type) noexcept { return arrow
 inline bool is_number(const arrow::DataType& type) noexcept { return is_exact_number(type) || arrow::is_floating(type.id()); }
 /// Returns true for a date or timestamp.
 inline bool is_instant(const arrow::DataType& type) noexcept { return arrow::is_date(type.id()) || type.id() == arrow::Type::TIMESTAMP; }
+
+/// Returns true if `holds` does for the type of one of the fields, at any depth.
+bool any_nested(const arrow::FieldVector& fields, const auto& holds) {
+    return std::ranges::any_of(fields, [&](const auto& each) { return holds(*each->type()) || any_nested(each->type()->fields(), holds); });
+}
 
 /// Returns the digits of an integer or decimal type: all of them, and those after the point. @{
 int precision_of(const arrow::DataType& type) noexcept;

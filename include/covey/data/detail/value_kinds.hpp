@@ -27,7 +27,8 @@ struct value_kinds {
         zoned_time = 1 << 11,
         nanoseconds = 1 << 12,
         word = 1 << 13,
-        quoted_text = 1 << 14,  ///< its writer has marked it as text
+        quoted_text = 1 << 14,   ///< its writer has marked it as text
+        huge_integer = 1 << 15,  ///< beyond int64
     };
 
     unsigned seen = 0;
@@ -54,14 +55,14 @@ struct value_kinds {
         const auto facts = std::make_shared<arrow::KeyValueMetadata>();
         facts->Append(key, std::to_string(seen) + " " + std::to_string(whole_digits) + " " + std::to_string(scale));
         const bool has_numbers = (seen & (numbers & ~unsigned{not_finite})) != 0;
-        if (type->id() == arrow::Type::STRING && has_numbers && !has_only(numbers | code | quoted_text)) facts->Append(mixed_key, "");
-        if (type->id() == arrow::Type::STRING && has_numbers && has_only(numbers)) facts->Append(mixed_key, "");
+        const bool are_codes = has_only(numbers | code | quoted_text) && !has_only(numbers);
+        if (type->id() == arrow::Type::STRING && has_numbers && !are_codes) facts->Append(mixed_key, "");
         return arrow::field(name, type, facts);
     }
 
 private:
     static constexpr const char* key = "covey.values";
-    static constexpr unsigned numbers = integer | large_integer | fraction | long_fraction | scientific | not_finite;
+    static constexpr unsigned numbers = integer | large_integer | huge_integer | fraction | long_fraction | scientific | not_finite;
 
     bool has_only(unsigned kinds) const noexcept { return (seen & ~(kinds | missing)) == 0; }
 

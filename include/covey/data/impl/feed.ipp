@@ -17,7 +17,7 @@ public:
         m_own.add(m_own_record->files);
         if (request.new_files_only || request.feed.empty()) m_other_lists.push_back(&m_ledger.loaded);
         for (const auto& each : m_ledger.feeds) {
-            if (m_is_first && request.new_files_only) m_other_lists.push_back(&each.second.files);
+            if (request.new_files_only && each.first != request.feed) m_other_lists.push_back(&each.second.files);
         }
         for (const file_list* const each : m_other_lists) m_others.add(*each);
         m_added.state = {request.feed_plan, request.code.program, request.code.functions, {}, m_own_record->state.gaps};
@@ -159,7 +159,7 @@ private:
             if (!m_request->new_files_only && m_request->feed.empty()) refuse("the output has rows of another write" + choices);
         }
         if (m_is_first || m_request->new_files_only) return;
-        if (last.plan == 0) refuse("the output has been overwritten since its last run" + choices);
+        if (last.plan == 0) refuse("the output has been overwritten, or has lost rows, since its last run" + choices);
         // The names of functions can be compared only within one program.
         if (last.plan != m_request->feed_plan || (last.program == m_request->code.program && last.functions != m_request->code.functions))
             refuse("its plan, functions, arguments or options for reading differ from those of its last run" + choices);
@@ -185,7 +185,7 @@ private:
         const scan_plan* const scan = m_inputs.all[source].scan;
         listing& files = m_run->listings.at(scan);
         entry_maker maker(source, files);
-        if (files.table_version >= 0) follow_table(source, maker);
+        if (files.table_version >= 0) follow_table(source, files, maker);
         const auto columns = m_own_record->state.columns.find(source);
         const auto is_untouched = [&](const input_file& file) {
             m_present.places.insert(maker.offer(file).entry.place);
@@ -199,13 +199,13 @@ private:
         if (untouched != 0) m_run->earlier_columns[scan] = columns->second;
     }
 
-    void follow_table(std::size_t source, entry_maker& maker) {
-        const scan_plan* const scan = m_inputs.all[source].scan;
-        listing& files = m_run->listings.at(scan);
+    void follow_table(std::size_t source, listing& files, entry_maker& maker) {
         table_mark last;
         const std::uint64_t place = mark_of(files, 0).place;
         bool was_replaced = false;
         for (const file_list* const list : all_lists()) {
+            // Another feed's filter may have ruled out the compactions of files that this one has read.
+            if (!m_is_first && list != &m_ledger.loaded && list != &m_own_record->files) continue;
             for (const auto& [id, mark] : list->tables) {
                 if (id == fnv1a(files.table_id) && (last.version < 0 || mark.version > last.version)) last = mark;
                 was_replaced = was_replaced || mark.place == place;
@@ -223,7 +223,7 @@ private:
             const offered_file offer = maker.offer(file);
             return std::max(m_own.judge(offer, {}), m_others.judge(offer, {})) == standing::known;
         };
-        for (const input_file& file : follow_rewrites(scan->from, files, last, is_recorded)) {
+        for (const input_file& file : follow_rewrites(m_inputs.all[source].scan->from, files, last, is_recorded)) {
             m_added.files.add(maker.offer(file).entry);
             ++m_known;
         }

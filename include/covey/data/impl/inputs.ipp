@@ -4,12 +4,10 @@
 #include <covey/core/hash.hpp>
 #include <covey/data/detail/arrow.hpp>
 #include <covey/data/detail/execution.hpp>
+#include <covey/data/detail/value_kinds.hpp>
 #include <covey/data/rows.hpp>
 #include <covey/sched/blocking.hpp>
 #include <covey/util/hex.hpp>
-
-#include <arrow/util/key_value_metadata.h>
-#include <arrow/util/string.h>
 
 #include <algorithm>
 #include <map>
@@ -187,17 +185,7 @@ inline std::vector<split> first_splits(const std::vector<split>& splits) {
 }
 
 inline std::vector<int> wanted_columns(const arrow::Schema& schema, const column_demand& demand) {
-    std::set<std::string> wanted;
-    for (const std::string& name : demand.wanted) wanted.insert(arrow::internal::AsciiToLower(name));
-    std::vector<int> indices;
-    for (int i = 0; i < schema.num_fields(); ++i) {
-        if (demand.wants_all || wanted.contains(arrow::internal::AsciiToLower(schema.field(i)->name()))) indices.push_back(i);
-    }
-    return indices;
-}
-
-inline bool has_columns_of(const arrow::Schema& schema, const expression& condition) {
-    return std::ranges::all_of(condition.columns(), [&schema](const std::string& name) { return schema.GetFieldIndex(name) >= 0; });
+    return columns_named(schema, demand.wants_all ? schema.field_names() : demand.wanted);
 }
 
 /// Adds the conditions on columns of exactly their names. Any other may mean a column on another side of a join.
@@ -228,11 +216,12 @@ inline std::int64_t total_rows(const std::vector<split>& splits) noexcept {
 
 /// What the later steps tell about a scan.
 struct scan_hints {
-    std::vector<expression> early{};  ///< conditions from above a join that may be about this input
-    const top_step* top = nullptr;    ///< gets every row of the scan, with its first key unchanged
-    bool prefers_few_tasks = false;   ///< each task fills a hash table with about the same keys
-    std::int64_t batch_size = 0;      ///< of the first pool that gets the rows, if there is one
-    bool is_resumed_work = false;     ///< its tasks call users' code and write, so a resumed write keeps their work
+    std::vector<expression> early{};              ///< conditions from above a join that may be about this input
+    const top_step* top = nullptr;                ///< gets every row of the scan, with its first key unchanged
+    bool prefers_few_tasks = false;               ///< each task fills a hash table with about the same keys
+    std::int64_t batch_size = 0;                  ///< of the first pool that gets the rows, if there is one
+    bool is_resumed_work = false;                 ///< its tasks call users' code and write, so a resumed write keeps their work
+    std::span<const schema_ptr> stage_columns{};  ///< of each stage's output; null where they are not known yet
 };
 
 inline bool may_rank(const scan_plan& scan, const listing& all, const top_step* top) noexcept {
@@ -274,25 +263,63 @@ inline std::vector<split> cut_row_groups(std::vector<split> splits, std::int64_t
     return all;
 }
 
-/// Returns the saved columns of the output of an append that no step of the plan computes, so that they come from a source as they are.
-inline std::string table_types_for(const execution& run) {
+/// Returns the name that a column has after a step, or an empty string if the step drops it or may change its values.
+inline std::string name_after(const step::operation& what, const std::string& name) {
+    const auto is_it = [&name](const std::string& other) { return mentions({other}, name); };
+    bool stays = true;
+    if (const auto* const rename = std::get_if<rename_step>(&what)) return is_it(rename->from) ? rename->to : name;
+    if (const auto* const function = std::get_if<function_step>(&what)) stays = function->is_filter;
+    if (const auto* const column = std::get_if<column_step>(&what)) stays = !is_it(column->name);
+    if (const auto* const explode = std::get_if<explode_step>(&what)) stays = !is_it(explode->column);
+    if (const auto* const select = std::get_if<select_step>(&what)) stays = mentions(select->columns, name);
+    if (const auto* const drop = std::get_if<drop_step>(&what)) stays = !mentions(drop->columns, name);
+    if (const auto* const groups = std::get_if<aggregate_step>(&what)) stays = groups->is_distinct || mentions(groups->keys, name);
+    return stays ? name : "";
+}
+
+/// The same for a column on the right side of a join, where a key stands for the left one. `left` is null if it is not known.
+inline std::string name_after(const join_step& join, const schema_ptr& left, std::string name) {
+    for (std::size_t i = 0; i < join.right_keys.size(); ++i) {
+        if (mentions({join.right_keys[i]}, name)) return join.left_keys[i];
+    }
+    if (left == nullptr || !join.has_pairs()) return {};
+    while (left->GetFieldByName(name) != nullptr) name += "_right";
+    return name;
+}
+
+/// The same for all steps from a branch's input to the result.
+inline std::string name_in_result(const physical_plan& all, const branch& what, const scan_hints& hints, std::string name) {
+    for (const step& each : what.segments[0].steps) name = name_after(each.what, name);
+    if (name.empty() || what.segments.size() > 1) return {};
+    const std::size_t stage = all.operators[what.input_id].stage - 1;
+    for (const branch* const next : branches_of(all)) {
+        const auto* const from = std::get_if<exchange>(&next->input);
+        if (from == nullptr || !std::ranges::contains(from->stages, stage)) continue;
+        const std::size_t left = from->stages[0];
+        if (left != stage) name = name_after(std::get<join_step>(next->segments[0].steps[0].what), hints.stage_columns[left], name);
+        return name_in_result(all, *next, hints, name);
+    }
+    return name;
+}
+
+/// Returns those of a source's columns that reach the output of an append as they are, saved, with their types there. Throws if missing
+/// values alone would make a column of the output text, as which all later values would be parsed.
+inline std::string table_types_for(const execution& run, const branch& what, const scan_hints& hints, const arrow::Schema& columns) {
     const schema_ptr table = load_schema(run.appended_columns);
-    if (table == nullptr) return {};
-    std::vector<std::string> computed;
-    for (const branch* const each : branches_of(run.what)) {
-        if (each->segments.size() > 1) return {};
-        for (const step& one : each->segments[0].steps) {
-            if (const auto* const function = std::get_if<function_step>(&one.what); function != nullptr && !function->is_filter) return {};
-            if (const auto* const column = std::get_if<column_step>(&one.what)) computed.push_back(column->name);
-            if (const auto* const explode = std::get_if<explode_step>(&one.what)) computed.push_back(explode->column);
-            if (const auto* const rename = std::get_if<rename_step>(&one.what)) computed.insert(computed.end(), {rename->from, rename->to});
-            if (const auto* const aggregate = std::get_if<aggregate_step>(&one.what)) {
-                for (const aggregation& result : aggregate->results) computed.push_back(result.name());
-            }
+    const auto& scan = std::get<scan_plan>(what.input);
+    arrow::FieldVector fields;
+    for (const int own : wanted_columns(columns, scan.columns)) {
+        const std::string& name = columns.field(own)->name();
+        const std::string final_name = name_in_result(run.what, what, hints, name);
+        if (final_name.empty()) continue;
+        if (const int index = find_column(*table, final_name); index >= 0 && table->field(index)->type()->id() != arrow::Type::NA) {
+            fields.push_back(table->field(index)->WithName(name));
+        } else if (value_kinds::of(*columns.field(own)).seen == value_kinds::missing && !mentions(scan.from.text_fields, name)) {
+            std::string cause = "column \"" + name + "\" has only missing values, such as NA, and the output needs its type; declare ";
+            cause.append("that in column_types, as in \"").append(name).append("=double\" or \"").append(name).append("=string\"");
+            throw data_error(cause);
         }
     }
-    arrow::FieldVector fields = table->fields();
-    std::erase_if(fields, [&computed](const auto& field) { return mentions(computed, field->name()); });
     return save_schema(arrow::schema(std::move(fields)));
 }
 
@@ -343,7 +370,9 @@ inline task<inspected_scan> inspect_scan(execution* run, const branch* what, sca
     united_columns columns;
     bool prunes_again = false;
     auto unify = [&] {
-        columns = unite_columns(scan->from, all, found.schemas, table_types_for(*run));
+        columns = unite_columns(scan->from, all, found.schemas, {});
+        if (!run->appended_columns.empty())
+            columns = unite_columns(scan->from, all, found.schemas, table_types_for(*run, *what, *hints, *columns.marked));
         schema_ptr unified = plain_schema(*columns.marked);
         filter = with_conditions(scan->filter, early, *unified);
         prunes_again = all.format == file_format::parquet && !is_schema_known && filter && can_prune(*filter, unified);

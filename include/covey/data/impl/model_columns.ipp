@@ -79,11 +79,6 @@ COVEY_INLINE std::string unify_batches(std::vector<batch>& all) {
     return save_schema(shown);
 }
 
-inline bool lacks_type(const arrow::FieldVector& fields) {
-    return std::ranges::any_of(
-        fields, [](const auto& each) { return each->type()->id() == arrow::Type::NA || lacks_type(each->type()->fields()); });
-}
-
 inline std::string describe_change(const arrow::Schema& before, const arrow::Schema& after) {
     for (int i = 0; i < after.num_fields(); ++i) {
         const arrow::Field& field = *after.field(i);
@@ -157,8 +152,9 @@ COVEY_INLINE void model_columns::prefer(const by_pool& earlier) {
 
 COVEY_INLINE bool model_columns::has_untyped() const {
     const std::lock_guard lock(m_mutex);
+    const auto is_null = [](const arrow::DataType& type) { return type.id() == arrow::Type::NA; };
     return std::ranges::any_of(m_pools,
-                               [](const auto& each) { return each.second.in_use != nullptr && lacks_type(each.second.in_use->fields()); });
+                               [&](const auto& each) { return each.second.in_use && any_nested(each.second.in_use->fields(), is_null); });
 }
 
 COVEY_INLINE std::string model_columns::change() const {

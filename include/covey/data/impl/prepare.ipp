@@ -265,8 +265,12 @@ private:
 
     scan_hints hints_for(const branch& what, const sink& output) const {
         const bool is_hashed = output.order.what == ordering::kind::hash;
-        return {input_conditions(what), top_of_input(what), is_hashed && !calls_user(m_run->what), batch_size_of(what),
-                output.what == sink::kind::file && calls_user(what)};
+        return {input_conditions(what),
+                top_of_input(what),
+                is_hashed && !calls_user(m_run->what),
+                batch_size_of(what),
+                output.what == sink::kind::file && calls_user(what),
+                m_columns};
     }
 
     task<bound_branch> bind_input(const branch* what, const sink* output) {

@@ -249,8 +249,9 @@ inline task<bool> try_write(plan what, output_request request, run_options optio
     std::exception_ptr untyped;
     try {
         if (to->is_single_file()) run = plan_stream(here, what, options, *history);
-        run->appended_columns = request.appended_columns;
         run->needs_columns = request.appended_columns.empty();
+        const bool sets_types = run->needs_columns && (request.append || request.how.format == file_format::delta);
+        run->appended_columns = sets_types ? save_schema(arrow::schema(arrow::FieldVector{})) : request.appended_columns;
         ledger_change change;
         if (to->is_single_file()) {
             co_await write_one_file(run, options.memory_mib, to.get(), &request.how);

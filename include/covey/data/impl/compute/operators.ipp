@@ -5,10 +5,9 @@
 #include <covey/data/detail/row_errors.hpp>
 
 #include <arrow/compute/expression.h>
-#include <arrow/util/string.h>
 
 #include <algorithm>
-#include <set>
+#include <numeric>
 #include <thread>
 #include <utility>
 
@@ -52,10 +51,13 @@ private:
     formula m_bound;
 };
 
+COVEY_INLINE bool has_columns_of(const arrow::Schema& schema, const expression& condition) {
+    return std::ranges::all_of(condition.columns(), [&schema](const std::string& name) { return schema.GetFieldIndex(name) >= 0; });
+}
+
 /// Returns true for a condition on columns of exactly their names that no row can make fail.
 inline bool is_harmless(const expression& condition, const arrow::Schema& schema) {
-    if (!std::ranges::all_of(condition.columns(), [&schema](const std::string& name) { return schema.GetFieldIndex(name) >= 0; }))
-        return false;
+    if (!has_columns_of(schema, condition)) return false;
     try {
         const formula bound = bind_expression(condition, schema);
         return !bound.can_fail && bound.type->id() == arrow::Type::BOOL;
@@ -132,27 +134,17 @@ private:
 };
 
 inline batch select_columns(const batch& rows, const select_step& how) {
+    if (how.is_lenient) return value_of(rows->SelectColumns(columns_named(*rows->schema(), how.columns)));
     std::vector<int> indices;
-    if (how.is_lenient) {
-        std::set<std::string> wanted;
-        for (const std::string& name : how.columns) wanted.insert(arrow::internal::AsciiToLower(name));
-        for (int i = 0; i < rows->num_columns(); ++i) {
-            if (wanted.contains(arrow::internal::AsciiToLower(rows->column_name(i)))) indices.push_back(i);
-        }
-    } else {
-        for (const std::string& name : how.columns) indices.push_back(column_index(*rows->schema(), name));
-    }
-    const batch selected = value_of(rows->SelectColumns(indices));
-    return how.is_lenient ? selected : value_of(selected->RenameColumns(how.columns));
+    indices.reserve(how.columns.size());
+    for (const std::string& name : how.columns) indices.push_back(column_index(*rows->schema(), name));
+    return value_of(value_of(rows->SelectColumns(indices))->RenameColumns(how.columns));
 }
 
 inline batch drop_columns(const batch& rows, const drop_step& how) {
-    std::set<int> dropped;
-    for (const std::string& name : how.columns) dropped.insert(column_index(*rows->schema(), name));
-    std::vector<int> kept;
-    for (int i = 0; i < rows->num_columns(); ++i) {
-        if (!dropped.contains(i)) kept.push_back(i);
-    }
+    std::vector<int> kept(static_cast<std::size_t>(rows->num_columns()));
+    std::ranges::iota(kept, 0);
+    for (const std::string& name : how.columns) std::erase(kept, column_index(*rows->schema(), name));
     return value_of(rows->SelectColumns(kept));
 }
 

@@ -69,13 +69,14 @@ COVEY_INLINE row_ranges bucket_rows(const block_list& blocks, std::size_t first,
     return some;
 }
 
-COVEY_INLINE std::vector<std::size_t> plan_tasks(const std::vector<std::int64_t>& sizes, std::int64_t workers, std::int64_t size_max) {
+/// `target_of` gives the size of the next task from the sum that is left. A task takes an item if `1 / share` of it fits.
+inline std::vector<std::size_t> cut_tasks(const std::vector<std::int64_t>& sizes, std::int64_t share, auto target_of) {
     std::vector<std::size_t> ends;
-    std::int64_t left = std::accumulate(sizes.begin(), sizes.end(), std::int64_t{0});
+    std::int64_t left = std::reduce(sizes.begin(), sizes.end());
     std::size_t next = 0;
     do {
-        const std::int64_t target = std::min(left / (2 * workers), size_max);
-        for (std::int64_t taken = 0, count = 0; next < sizes.size() && (count == 0 || taken + sizes[next] <= target); ++count) {
+        const std::int64_t target = target_of(left);
+        for (std::int64_t taken = 0, count = 0; next < sizes.size() && (count == 0 || taken + sizes[next] / share <= target); ++count) {
             taken += sizes[next];
             left -= sizes[next++];
         }
@@ -84,21 +85,14 @@ COVEY_INLINE std::vector<std::size_t> plan_tasks(const std::vector<std::int64_t>
     return ends;
 }
 
+COVEY_INLINE std::vector<std::size_t> plan_tasks(const std::vector<std::int64_t>& sizes, std::int64_t workers, std::int64_t size_max) {
+    return cut_tasks(sizes, 1, [=](std::int64_t left) { return std::min(left / (2 * workers), size_max); });
+}
+
 COVEY_INLINE std::vector<std::size_t> plan_equal_tasks(const std::vector<std::int64_t>& sizes, std::int64_t workers,
                                                        std::int64_t size_max) {
-    std::vector<std::size_t> ends;
-    std::int64_t left = std::accumulate(sizes.begin(), sizes.end(), std::int64_t{0});
-    std::int64_t tasks = (left / size_max / workers + 1) * workers;
-    std::size_t next = 0;
-    do {
-        const std::int64_t target = left / std::max<std::int64_t>(tasks--, 1);
-        for (std::int64_t taken = 0, count = 0; next < sizes.size() && (count == 0 || taken + sizes[next] / 2 <= target); ++count) {
-            taken += sizes[next];
-            left -= sizes[next++];
-        }
-        ends.push_back(next);
-    } while (next < sizes.size());
-    return ends;
+    std::int64_t tasks = (std::reduce(sizes.begin(), sizes.end()) / size_max / workers + 1) * workers;
+    return cut_tasks(sizes, 2, [&tasks](std::int64_t left) { return left / std::max<std::int64_t>(tasks--, 1); });
 }
 
 COVEY_INLINE std::vector<std::size_t> plan_buckets(const block_list& blocks, std::int64_t target) {

@@ -4,6 +4,7 @@
 #include <covey/core/config.hpp>
 #include <covey/data/detail/csv_dialect.hpp>
 #include <covey/data/detail/format.hpp>
+#include <covey/data/detail/text_decoder.hpp>
 #include <covey/data/detail/types.hpp>
 
 #include <arrow/array/array_binary.h>
@@ -82,24 +83,18 @@ public:
 
     void write(const batch& rows) override {
         arrow::ArrayVector columns = plain_batch(rows)->columns();
-        for (array_ptr& each : columns) {
-            if (is_uuid(*each->type())) each = cast_column(each, arrow::utf8(), {});
-        }
-        if (m_spreadsheet_safe) {
-            for (array_ptr& each : columns) {
-                if (each->type_id() == arrow::Type::STRING) {
-                    each = neutralize<arrow::StringBuilder>(static_cast<const arrow::StringArray&>(*each));
-                } else if (each->type_id() == arrow::Type::LARGE_STRING) {
-                    each = neutralize<arrow::LargeStringBuilder>(static_cast<const arrow::LargeStringArray&>(*each));
-                }
-            }
-        }
-        // Arrow's writer chooses the quoting by its own schema, so these texts stay unquoted.
         arrow::FieldVector fields = m_schema->fields();
         for (std::size_t i = 0; i < columns.size(); ++i) {
-            if (zone_of(*columns[i]->type()).empty()) continue;
-            columns[i] = cast_column(columns[i], arrow::utf8(), fields[i]->name());
-            fields[i] = fields[i]->WithType(arrow::utf8());
+            array_ptr& each = columns[i];
+            // Arrow's writer chooses the quoting by its own schema, so the texts of zoned times stay unquoted.
+            if (is_uuid(*each->type()) || !zone_of(*each->type()).empty()) {
+                each = cast_column(each, arrow::utf8(), fields[i]->name());
+                fields[i] = fields[i]->WithType(arrow::utf8());
+            } else if (m_spreadsheet_safe && each->type_id() == arrow::Type::STRING) {
+                each = neutralize<arrow::StringBuilder>(static_cast<const arrow::StringArray&>(*each));
+            } else if (m_spreadsheet_safe && each->type_id() == arrow::Type::LARGE_STRING) {
+                each = neutralize<arrow::LargeStringBuilder>(static_cast<const arrow::LargeStringArray&>(*each));
+            }
         }
         const batch texts = arrow::RecordBatch::Make(arrow::schema(std::move(fields)), rows->num_rows(), std::move(columns));
         check(m_writer->WriteRecordBatch(*texts), doing);

@@ -19,6 +19,7 @@
 #include <arrow/util/string.h>
 
 #include <algorithm>
+#include <set>
 
 template struct covey::expose_exception<covey::data::data_error>;
 template struct covey::expose_exception<covey::data::detail::missing_column>;
@@ -57,6 +58,16 @@ COVEY_INLINE int column_index(const arrow::Schema& schema, std::string_view name
     return index;
 }
 
+COVEY_INLINE std::vector<int> columns_named(const arrow::Schema& schema, const std::vector<std::string>& names) {
+    std::set<std::string> wanted;
+    for (const std::string& name : names) wanted.insert(arrow::internal::AsciiToLower(name));
+    std::vector<int> indices;
+    for (int i = 0; i < schema.num_fields(); ++i) {
+        if (wanted.contains(arrow::internal::AsciiToLower(schema.field(i)->name()))) indices.push_back(i);
+    }
+    return indices;
+}
+
 COVEY_INLINE std::string describe(const arrow::Schema& schema) {
     constexpr std::size_t length_max = 2000;
     std::string text;
@@ -67,26 +78,25 @@ COVEY_INLINE std::string describe(const arrow::Schema& schema) {
     return text.empty() ? "none" : text;
 }
 
-COVEY_INLINE type_ptr plain_type(const type_ptr& type) {
-    const auto child = [&type](int i) { return type->field(i)->WithType(plain_type(type->field(i)->type()))->RemoveMetadata(); };
+COVEY_INLINE type_ptr with_fields(const type_ptr& type, const arrow::FieldVector& fields) {
     switch (type->id()) {
-        case arrow::Type::DICTIONARY: return plain_type(static_cast<const arrow::DictionaryType&>(*type).value_type());
-        case arrow::Type::EXTENSION:
-            return is_uuid(*type) ? type : plain_type(static_cast<const arrow::ExtensionType&>(*type).storage_type());
-        case arrow::Type::STRING_VIEW: return arrow::utf8();
-        case arrow::Type::BINARY_VIEW: return arrow::binary();
-        case arrow::Type::LIST: return arrow::list(child(0));
-        case arrow::Type::LARGE_LIST: return arrow::large_list(child(0));
+        case arrow::Type::LIST: return arrow::list(fields[0]);
+        case arrow::Type::LARGE_LIST: return arrow::large_list(fields[0]);
         case arrow::Type::FIXED_SIZE_LIST:
-            return arrow::fixed_size_list(child(0), static_cast<const arrow::FixedSizeListType&>(*type).list_size());
-        case arrow::Type::MAP: return value_of(arrow::MapType::Make(child(0), static_cast<const arrow::MapType&>(*type).keys_sorted()));
-        case arrow::Type::STRUCT: {
-            arrow::FieldVector fields;
-            for (int i = 0; i < type->num_fields(); ++i) fields.push_back(child(i));
-            return arrow::struct_(fields);
-        }
+            return arrow::fixed_size_list(fields[0], static_cast<const arrow::FixedSizeListType&>(*type).list_size());
+        case arrow::Type::MAP: return value_of(arrow::MapType::Make(fields[0], static_cast<const arrow::MapType&>(*type).keys_sorted()));
+        case arrow::Type::STRUCT: return arrow::struct_(fields);
         default: return type;
     }
+}
+
+COVEY_INLINE type_ptr plain_type(const type_ptr& type) {
+    const arrow::Type::type id = type->id();
+    if (id == arrow::Type::DICTIONARY) return plain_type(static_cast<const arrow::DictionaryType&>(*type).value_type());
+    if (id == arrow::Type::EXTENSION && !is_uuid(*type)) return plain_type(static_cast<const arrow::ExtensionType&>(*type).storage_type());
+    arrow::FieldVector fields = type->fields();
+    for (auto& field : fields) field = field->WithType(plain_type(field->type()))->RemoveMetadata();
+    return id == arrow::Type::STRING_VIEW ? arrow::utf8() : id == arrow::Type::BINARY_VIEW ? arrow::binary() : with_fields(type, fields);
 }
 
 COVEY_INLINE schema_ptr plain_schema(const arrow::Schema& schema) {

@@ -50,11 +50,10 @@ inline type_ptr mapped_type(const type_ptr& stored, const arrow::DataType& decla
     const auto member = [](const arrow::DataType& of, const arrow::DataType& like, int i) {
         return of.field(i)->WithType(mapped_type(of.field(i)->type(), *like.field(i)->type()));
     };
-    if (stored->id() == arrow::Type::LARGE_LIST && declared.id() == arrow::Type::LIST)
-        return arrow::large_list(member(*stored, declared, 0));
+    if (arrow::is_var_length_list(stored->id()) && stored->id() != arrow::Type::MAP && declared.id() == arrow::Type::LIST)
+        return with_fields(stored, {member(*stored, declared, 0)});
     if (stored->id() != declared.id()) return stored;
     if (stored->id() == arrow::Type::STRUCT) return arrow::struct_(mapped_fields(stored->fields(), declared.fields()));
-    if (stored->id() == arrow::Type::LIST) return arrow::list(member(*stored, declared, 0));
     if (stored->id() != arrow::Type::MAP) return stored;
     const arrow::DataType& entry = *stored->field(0)->type();
     const arrow::DataType& declared_entry = *declared.field(0)->type();

@@ -12,6 +12,8 @@
 
 namespace covey::data::detail::io {
 
+inline bool json_includes(const nlohmann::json& list, const char* text) { return std::find(list.begin(), list.end(), text) != list.end(); }
+
 /// Returns an entry of a map, which is an object in a commit and an array of entries in a checkpoint. An empty string counts as null.
 inline std::optional<std::string> delta_entry(const nlohmann::json& map, const std::string& key) {
     const nlohmann::json* value = &json_member(map, key);
@@ -103,9 +105,7 @@ public:
 
     /// Returns "none", "name" or "id". The setting counts only if the protocol has the feature.
     std::string column_mapping() const {
-        const nlohmann::json& features = json_member(m_protocol, "readerFeatures");
-        const bool has_feature =
-            std::any_of(features.begin(), features.end(), [](const nlohmann::json& each) { return each == "columnMapping"; });
+        const bool has_feature = json_includes(json_member(m_protocol, "readerFeatures"), "columnMapping");
         if (!has_feature && m_protocol.at("minReaderVersion") != 2) return "none";
         std::string mode = arrow::internal::AsciiToLower(
             delta_entry(json_member(m_metadata, "configuration"), "delta.columnMapping.mode").value_or("none"));
@@ -256,6 +256,22 @@ private:
     std::map<std::string, live_file> m_files;
     std::vector<std::string> m_sidecars;
     std::set<std::string> m_receipts;
+};
+
+/// What a commit does to the files of a table.
+struct commit_effect {
+    bool removes = false;
+    bool changes_rows = false;  ///< which a compaction does not
+
+    explicit commit_effect(const input_file& commit) {
+        const std::string text = location_of(commit).read();
+        for (const std::string_view line : arrow::internal::SplitString(text, '\n')) {
+            const nlohmann::json action = nlohmann::json::parse(line, nullptr, false);
+            removes = removes || action.contains("remove");
+            for (const char* const kind : {"add", "remove"})
+                changes_rows = changes_rows || (action.contains(kind) && json_member(action.at(kind), "dataChange") != false);
+        }
+    }
 };
 
 /// The files of a log, by version.

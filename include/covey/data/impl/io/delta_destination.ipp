@@ -123,6 +123,7 @@ public:
         check_new_partitions(written, staged);
         std::random_device random;
         std::string additions;
+        std::int64_t time = 0;
         for (std::uint64_t attempt = 0; attempt < attempts_max; ++attempt) {
             const writable_table table(target());
             const std::int64_t now =
@@ -133,8 +134,9 @@ public:
             if (attempt == 0) {
                 create_folder(target() / delta_log_name);
                 additions = add_files(record.write.id, staged, now);
+                if (!staged.empty() && staged[0].rows != 0) time = now;
             }
-            if (commit(table, record.write.id, actions + additions, change)) return;
+            if (commit(table, record.write.id, time, actions + additions, change)) return;
             std::this_thread::sleep_for(pauses.at(attempt, random()));
         }
         fail(target().path, "cannot commit, because other writers keep changing the Delta table; write again");
@@ -157,16 +159,17 @@ private:
     }
 
     /// Makes the next version, with its part of the ledger. Returns false if another writer has made it.
-    bool commit(const writable_table& table, const std::string& id, const std::string& actions, const ledger_change& change) const {
+    bool commit(const writable_table& table, const std::string& id, std::int64_t time, const std::string& actions,
+                const ledger_change& change) const {
         const std::string name = commit_name(table.version + 1);
         if (change.added.empty() && !change.replaces_rows) return create(name, actions);
         const delta_ledger stored = ledger_in(table);
         ledger before = contents_of(stored, table);
         if (m_first_feed && feed_in(before) != *m_first_feed) fail_changed();
-        const bool is_whole = change.replaces_rows || !stored.exists() || before.empty();
+        const bool is_whole = change.replaces_rows || !stored.exists() || stored.is_replaced() || before.empty();
         ledger added = is_whole ? change.applied_to(std::move(before), table.has_rows()) : change.added;
         if (added.empty()) return create(name, actions);
-        const std::string segment = stored.prepare(table.version + 1, id, std::move(added), is_whole);
+        const std::string segment = stored.prepare(table.version + 1, id, time, std::move(added), is_whole);
         const bool is_committed = create(name, actions);
         stored.settle(segment, is_committed);
         return is_committed;
@@ -309,12 +312,7 @@ private:
         return actions;
     }
 
-    static bool has_local_time(const arrow::FieldVector& fields) {
-        return std::ranges::any_of(fields, [](const auto& field) {
-            return (field->type()->id() == arrow::Type::TIMESTAMP && zone_of(*field->type()).empty()) ||
-                   has_local_time(field->type()->fields());
-        });
-    }
+    static bool is_local_time(const arrow::DataType& type) { return type.id() == arrow::Type::TIMESTAMP && zone_of(type).empty(); }
 
     /// Returns the columns after this write. Those that the table has keep their comments and other metadata.
     nlohmann::json columns_after(const writable_table& table, const arrow::Schema& schema) const {
@@ -359,10 +357,8 @@ private:
 
         const nlohmann::json first{{"minReaderVersion", 1}, {"minWriterVersion", 2}};
         const nlohmann::json& protocol = table.snapshot ? table.snapshot->protocol() : first;
-        const nlohmann::json& features = json_member(protocol, "writerFeatures");
-        const bool has_feature =
-            std::any_of(features.begin(), features.end(), [](const nlohmann::json& each) { return each == "timestampNtz"; });
-        if (has_feature || !has_local_time(schema.fields()))
+        const bool has_feature = json_includes(json_member(protocol, "writerFeatures"), "timestampNtz");
+        if (has_feature || !any_nested(schema.fields(), is_local_time))
             return (table.snapshot ? "" : line("protocol", first)) + line("metaData", metadata);
         if (protocol.at("minReaderVersion") != 1 || protocol.at("minWriterVersion") > 2) {
             fail(target().path, "the Delta table lacks the feature timestampNtz; cast the timestamps to timestamp[us,tz=UTC]");

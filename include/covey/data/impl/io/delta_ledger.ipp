@@ -47,19 +47,27 @@ public:
             if (parent >= name) fail((m_folder / name).path, "the ledger is damaged; restore the file");
             name = parent;
         }
+        // A compaction leaves newer files. Without any, a commit that the log has lost has taken the last write's rows.
+        const auto is_recent = [this](const auto& each) { return each.second.modified / 1'000'000 >= m_chain[0].second.time; };
+        if (m_lacks_commits && m_chain[0].second.time != 0 && std::ranges::none_of(snapshot->live_files(), is_recent)) m_is_replaced = true;
     }
 
     bool exists() const noexcept { return !m_chain.empty(); }
+    /// Returns true if another tool has replaced the rows that the segments record.
+    bool is_replaced() const noexcept { return m_is_replaced; }
 
     ledger contents() const {
         ledger all;
         for (auto each = m_chain.rbegin(); each != m_chain.rend(); ++each) all.add(each->second.added);
+        if (m_is_replaced) all = ledger_change{.replaces_rows = true}.applied_to(std::move(all), true);
+        all.has_unrecorded_rows = all.has_unrecorded_rows || m_is_replaced;
         return all;
     }
 
     /// Stores the segment of a commit, and returns its name. Unless it is the whole ledger, it takes in the latest segments that are no
-    /// larger, so that a reader needs a logarithmic number.
-    std::string prepare(std::int64_t version, const std::string& write_id, ledger added, bool is_whole) const {
+    /// larger, so that a reader needs a logarithmic number. `time` is that of the commit's files, or 0 if it adds no rows.
+    std::string prepare(std::int64_t version, const std::string& write_id, std::int64_t time, ledger added, bool is_whole) const {
+        if (time == 0 && !is_whole) time = m_chain[0].second.time;
         auto parent = is_whole ? m_chain.end() : m_chain.begin();
         for (; parent != m_chain.end() && parent->second.added.size() <= added.size(); ++parent) {
             ledger both = parent->second.added;
@@ -68,7 +76,7 @@ public:
         }
         std::string name = "v" + commit_name(version).substr(0, 20) + "-" + write_id;
         create_folder(m_folder);
-        store(m_folder / name, record_text(ledger_segment{parent == m_chain.end() ? "" : parent->first, std::move(added)}));
+        store(m_folder / name, record_text(ledger_segment{parent == m_chain.end() ? "" : parent->first, std::move(added), time}));
         return name;
     }
 
@@ -96,14 +104,24 @@ private:
                                          " after this name if the table has its rows, and otherwise remove this file");
     }
 
-    /// Returns the last segment. A RESTORE takes the ledger back with the rows.
-    std::string head_of(const delta_log& log, const std::map<std::int64_t, std::string>& committed) const {
+    /// Returns true if another tool's commit replaces all rows.
+    static bool overwrites(const input_file& commit, const nlohmann::json& info) {
+        const nlohmann::json& given = json_member(info, "operationParameters");
+        const bool is_partial = given.contains("predicate") && !given.at("predicate").is_null() && given.at("predicate") != "[]";
+        const bool replaces = json_member(given, "mode") == "Overwrite" || json_member(info, "operation").dump().contains("REPLACE");
+        return replaces && !is_partial && !info.contains("coveyWrite") && commit_effect(commit).changes_rows;
+    }
+
+    /// Returns the last segment, and notes what has happened since. A RESTORE takes the ledger back with the rows.
+    std::string head_of(const delta_log& log, const std::map<std::int64_t, std::string>& committed) {
         for (std::int64_t version = log.latest; committed.begin() != committed.upper_bound(version);) {
             const auto& [own, name] = *std::prev(committed.upper_bound(version));
             const auto commit = log.commits.find(version);
-            if (own == version || commit == log.commits.end()) return name;
+            m_lacks_commits = own != version && commit == log.commits.end();
+            if (own == version || m_lacks_commits) return name;
             const nlohmann::json info = commit_info(commit->second);
             if (json_member(info, "operation") != "RESTORE") {
+                m_is_replaced = m_is_replaced || overwrites(commit->second, info);
                 --version;
                 continue;
             }
@@ -121,6 +139,8 @@ private:
 
     location m_folder;
     std::vector<std::pair<std::string, ledger_segment>> m_chain;  // by name, the latest first
+    bool m_lacks_commits = false;                                 // the log has lost some after the last segment
+    bool m_is_replaced = false;
 };
 
 }  // namespace covey::data::detail::io

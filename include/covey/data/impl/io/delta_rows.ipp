@@ -21,11 +21,8 @@ inline type_ptr without_requirements(const type_ptr& type) try { return nearest_
 /// Labels the fields of a file with the extension types that the table declares, at any depth. Polars refuses a file without them.
 inline arrow::FieldVector with_extensions(arrow::FieldVector fields, const arrow::FieldVector& declared) {
     for (std::size_t i = 0; i < fields.size(); ++i) {
-        type_ptr type = fields[i]->type();
-        const arrow::FieldVector members = with_extensions(type->fields(), declared.at(i)->type()->fields());
-        if (type->id() == arrow::Type::STRUCT) type = arrow::struct_(members);
-        if (type->id() == arrow::Type::LIST) type = arrow::list(members.at(0));
-        if (type->id() == arrow::Type::MAP) type = value_of(arrow::MapType::Make(members.at(0)));
+        const type_ptr type =
+            with_fields(fields[i]->type(), with_extensions(fields[i]->type()->fields(), declared.at(i)->type()->fields()));
         fields[i] = fields[i]->WithType(type);
 
         const std::string name = metadata_of(*declared[i], declared_name_key);

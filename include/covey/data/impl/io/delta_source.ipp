@@ -62,15 +62,7 @@ private:
     }
 
     void follow(delta_snapshot& snapshot, const input_file& commit) {
-        const std::string text = location_of(commit).read();
-        bool removes = false;
-        bool changes_rows = false;
-        for (const std::string_view line : arrow::internal::SplitString(text, '\n')) {
-            const nlohmann::json action = nlohmann::json::parse(line, nullptr, false);
-            removes = removes || action.contains("remove");
-            for (const char* const kind : {"add", "remove"})
-                changes_rows = changes_rows || (action.contains(kind) && json_member(action.at(kind), "dataChange") != false);
-        }
+        const auto [removes, changes_rows] = commit_effect(commit);
         std::map<std::uint64_t, input_file> before;
         for (input_file& file : removes ? snapshot.files().files : std::vector<input_file>()) before.emplace(hash_file(file), file);
         snapshot.apply_commit(commit);

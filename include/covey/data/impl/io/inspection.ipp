@@ -277,7 +277,9 @@ COVEY_INLINE united_columns unite_columns(const source& from, const listing& fil
     }
     const arrow::Schema in_files(fields);
     for (const auto& field : partitions->fields()) {
-        if (find_column(in_files, field->name()) < 0) fields.push_back(field);
+        const int index = find_column(in_files, field->name());
+        if (index < 0) fields.push_back(field);
+        if (index >= 0 && field->HasMetadata()) fields.begin()[index] = in_files.field(index)->WithMetadata(field->metadata());
     }
     if (!from.path_column.empty()) {
         if (arrow::Schema(fields).GetFieldIndex(from.path_column) >= 0) {

@@ -62,7 +62,7 @@ inline type_ptr settled_type(const type_ptr& type) {
     if (type->id() == arrow::Type::MAP) return arrow::map(arrow::utf8(), settled_type(entry_value_type(*type)));
     arrow::FieldVector fields = type->fields();
     for (auto& field : fields) field = field->WithType(settled_type(field->type()));
-    return type->id() == arrow::Type::STRUCT ? arrow::struct_(fields) : type->id() == arrow::Type::LIST ? arrow::list(fields[0]) : type;
+    return with_fields(type, fields);
 }
 
 inline type_ptr merged_json_type(const type_ptr& left, const type_ptr& right);
@@ -139,7 +139,8 @@ public:
 
     /// The changed records are valid for as long as it exists.
     void apply(const arrow::FieldVector& columns, std::span<text_line> records) {
-        if (count_maps(columns) == 0 && !has_text(columns) && !m_wanted.respells) return;
+        const auto is_changed = [this](const arrow::DataType& type) { return is_text(&type) || entry_value_type(type) != nullptr; };
+        if (!any_nested(columns, is_changed) && !m_wanted.respells) return;
         const arrow::StructType row(columns);
         const arrow::Schema names(columns);
         for (text_line& record : records) record.text = m_changed.emplace_back(rewritten(record.text, row, names));
@@ -174,10 +175,6 @@ private:
 
     bool is_text(const arrow::DataType* type) const {
         return type != nullptr && type->id() == m_wanted.text && type->id() != arrow::Type::NA;
-    }
-    bool has_text(const arrow::FieldVector& fields) const {
-        return std::ranges::any_of(fields,
-                                   [this](const auto& each) { return is_text(each->type().get()) || has_text(each->type()->fields()); });
     }
 
     /// Returns the value that starts here, unless it is null or malformed.

@@ -1,6 +1,7 @@
 // The types of Hive keys: the one that the files store, or else a date or timestamp where DuckDB infers one.
 #pragma once
 
+#include <covey/data/detail/csv_infer.hpp>
 #include <covey/data/detail/text_uses.hpp>
 #include <covey/data/impl/io/ipc_reader.ipp>
 #include <covey/data/impl/io/parquet_reader.ipp>
@@ -24,10 +25,10 @@ class key_typer {
 public:
     key_typer(const source& from, const listing& files) : m_from(from), m_files(files) {}
 
-    /// `plain` is int64 or text.
-    type_ptr type_of(const std::string& key, const type_ptr& plain) {
+    /// Takes a key as int64 or text. Text that has numbers gets `mixed_key`, unless the files store it as text.
+    std::shared_ptr<arrow::Field> typed(const std::shared_ptr<arrow::Field>& plain) const {
+        const std::string& key = plain->name();
         const auto names_key = [&key](const std::string& name) { return arrow::internal::AsciiEqualsCaseInsensitive(name, key); };
-        if (std::ranges::any_of(m_from.text_operands, names_key)) return plain;
         std::set<std::string> values;
         bool is_encoded = false;
         const input_file* first = nullptr;
@@ -49,27 +50,32 @@ public:
         };
         // Only a date is certain to give the folder's text back.
         const bool is_read_as_text = std::ranges::any_of(m_from.text_fields, names_key);
-        type_ptr stored = stored_type(*first, key);
-        if (stored != nullptr && (!is_read_as_text || arrow::is_string(stored->id())) && fits(stored)) return stored;
-        if (plain->id() == arrow::Type::INT64) return plain;
-        if (std::ranges::all_of(values, is_date_text) && fits(arrow::date32())) return arrow::date32();
+        const bool is_operand = std::ranges::any_of(m_from.text_operands, names_key);
+        const type_ptr stored = stored_type(*first, key);
+        if (stored != nullptr && ((!is_read_as_text && !is_operand) || arrow::is_string(stored->id())) && fits(stored))
+            return is_operand ? plain : plain->WithType(stored);
+        if (plain->type()->id() == arrow::Type::INT64) return plain;
+        if (!is_operand && std::ranges::all_of(values, is_date_text) && fits(arrow::date32())) return plain->WithType(arrow::date32());
         const type_ptr time = arrow::timestamp(arrow::TimeUnit::MICRO);
         const auto is_time = [](const std::string& value) { return is_date_text(value) || is_timestamp_text(value); };
-        return !is_read_as_text && !is_encoded && std::ranges::all_of(values, is_time) && fits(time) ? time : plain;
+        if (!is_operand && !is_read_as_text && !is_encoded && std::ranges::all_of(values, is_time) && fits(time))
+            return plain->WithType(time);
+        csv::column_sample spellings;
+        for (const std::string& value : values) spellings.add({value}, {}, 0);
+        const auto as_values = spellings.kinds({}).field(key);
+        const bool is_mixed = is_number(*as_values->type()) || as_values->metadata()->Contains(mixed_key);
+        return is_mixed ? plain->WithMetadata(arrow::key_value_metadata({mixed_key}, {""})) : plain;
     }
 
 private:
-    type_ptr stored_type(const input_file& file, const std::string& key) {
-        if (m_path != file.path) m_columns = stored_columns(m_files.format, file);
-        m_path = file.path;
-        const int index = m_columns == nullptr ? -1 : find_column(*m_columns, key);
-        return index < 0 || m_columns->field(index)->type()->id() == arrow::Type::NA ? nullptr : m_columns->field(index)->type();
+    type_ptr stored_type(const input_file& file, const std::string& key) const {
+        const schema_ptr columns = stored_columns(m_files.format, file);
+        const int index = columns == nullptr ? -1 : find_column(*columns, key);
+        return index < 0 || columns->field(index)->type()->id() == arrow::Type::NA ? nullptr : columns->field(index)->type();
     }
 
     const source& m_from;
     const listing& m_files;
-    std::string m_path;  // of the file that has m_columns
-    schema_ptr m_columns;
 };
 
 }  // namespace covey::data::detail::io

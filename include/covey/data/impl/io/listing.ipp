@@ -158,14 +158,13 @@ inline listing list_paths(const source& from) {
 
     const schema_ptr declared = declared_types(from);
     arrow::FieldVector keys = partition_schema(from, result)->fields();
-    key_typer typer(from, result);
+    const key_typer typer(from, result);
     arrow::FieldVector plain;
     for (auto& key : keys) {
         if (find_column(*declared, key->name()) >= 0) continue;
         const type_ptr& written = recorded[key->name()];
-        const type_ptr type = written != nullptr ? written : typer.type_of(key->name(), key->type());
-        if (written == nullptr && !type->Equals(*key->type())) plain.push_back(key);
-        key = key->WithType(type);
+        const auto given = std::exchange(key, written != nullptr ? key->WithType(written) : typer.typed(key));
+        if (written == nullptr && !key->type()->Equals(*given->type())) plain.push_back(given);
     }
     if (!plain.empty()) result.plain_keys = save_schema(arrow::schema(std::move(plain)));
     result.partition_schema = save_schema(arrow::schema(std::move(keys)));

@@ -87,14 +87,7 @@ inline type_ptr without_fixed_lists(const type_ptr& type) {
     }
     arrow::FieldVector fields = type->fields();
     for (auto& field : fields) field = field->WithType(without_fixed_lists(field->type()));
-    switch (type->id()) {
-        case arrow::Type::LIST:
-        case arrow::Type::FIXED_SIZE_LIST: return arrow::list(fields[0]);
-        case arrow::Type::LARGE_LIST: return arrow::large_list(fields[0]);
-        case arrow::Type::MAP: return value_of(arrow::MapType::Make(fields[0], static_cast<const arrow::MapType&>(*type).keys_sorted()));
-        case arrow::Type::STRUCT: return arrow::struct_(fields);
-        default: return type;
-    }
+    return type->id() == arrow::Type::FIXED_SIZE_LIST ? arrow::list(fields[0]) : with_fields(type, fields);
 }
 
 /// Arrow cannot read a null in a list of a fixed size. This returns a footer of its own that calls such columns ordinary lists, which the

@@ -53,18 +53,13 @@ inline std::shared_ptr<arrow::ArrayData> without_empty_structs(const std::shared
         copy->child_data[i] = without_empty_structs(copy->child_data[i]);
         fields[i] = fields[i]->WithType(copy->child_data[i]->type);
     }
-    copy->type = id == arrow::Type::STRUCT ? arrow::struct_(fields) : arrow::list(fields[0]);
+    copy->type = with_fields(values->type, fields);
     return copy;
 }
 
 inline batch storable(const batch& rows) {
-    arrow::ArrayDataVector columns = rows->column_data();
-    arrow::FieldVector fields = rows->schema()->fields();
-    for (std::size_t i = 0; i < columns.size(); ++i) {
-        columns[i] = without_empty_structs(columns[i]);
-        fields[i] = fields[i]->WithType(columns[i]->type);
-    }
-    return arrow::RecordBatch::Make(arrow::schema(std::move(fields), rows->schema()->metadata()), rows->num_rows(), std::move(columns));
+    const array_ptr all = arrow::MakeArray(without_empty_structs(value_of(rows->ToStructArray())->data()));
+    return value_of(arrow::RecordBatch::FromStructArray(all))->ReplaceSchemaMetadata(rows->schema()->metadata());
 }
 
 /// Ends a row group at 2^20 rows, or when its rows took `buffer_bytes` in memory.

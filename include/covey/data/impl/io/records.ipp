@@ -64,6 +64,7 @@ struct manifest {
 struct ledger_segment {
     std::string parent{};  ///< the name of the one that it adds to, if there is one
     ledger added{};
+    std::int64_t time = 0;  ///< in milliseconds, of the last files with rows that it covers; 0 if unknown
 };
 
 /// The state of a write that is not committed, or not cleaned up.
@@ -166,7 +167,9 @@ inline nlohmann::json encode(const ledger& recorded) {
     return json;
 }
 
-inline nlohmann::json encode(const ledger_segment& segment) { return {{"parent", segment.parent}, {"ledger", encode(segment.added)}}; }
+inline nlohmann::json encode(const ledger_segment& segment) {
+    return {{"parent", segment.parent}, {"time", segment.time}, {"ledger", encode(segment.added)}};
+}
 
 inline nlohmann::json encode(const manifest& committed) {
     nlohmann::json json = encode(committed.write);
@@ -280,6 +283,7 @@ inline void decode(const nlohmann::json& json, ledger& recorded) {
 inline void decode(const nlohmann::json& json, ledger_segment& segment) {
     segment.parent = decode_name(json.at("parent"));
     decode(json.at("ledger"), segment.added);
+    segment.time = json.value("time", std::int64_t{0});
 }
 
 inline void decode(const nlohmann::json& json, manifest& committed) {

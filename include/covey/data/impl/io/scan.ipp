@@ -209,9 +209,7 @@ private:
             }
             if (!values->type()->Equals(*field.type())) {
                 if (compact) values = value_of(arrow::Concatenate({values}));
-                const array_ptr plain = cast_column(values, plain_type(values->type()), field.name());
-                values = cast_column(plain, field.type(), field.name());
-                check_cast(plain, values, field.name());
+                values = cast_exactly(cast_column(values, plain_type(values->type()), field.name()), field.type(), field.name());
             }
             if (plan.is_required && values->null_count() > 0) fail_null(field.name());
             arrays.push_back(std::move(values));

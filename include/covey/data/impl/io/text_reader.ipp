@@ -55,7 +55,6 @@ inline file_layout inspect_whole(const input_file& file, schema_ptr columns) {
     return {std::move(columns), {{.file = file, .end = file.size, .rows = 1, .bytes = file.size + std::ssize(file.path)}}};
 }
 
-/// Returns the text even if no column needs it, so that all plans skip the same files.
 inline std::string read_document(const input_file& file) {
     text_input input(file, 0);
     std::string text;
@@ -65,7 +64,7 @@ inline std::string read_document(const input_file& file) {
     return text;
 }
 
-/// Reads a binary file or a document.
+/// Reads a binary file or a document, and the latter even if no column needs it, so that all plans skip the same files.
 class whole_file_reader final : public batch_reader {
 public:
     whole_file_reader(const split& part, const file_request& request, file_format format)
