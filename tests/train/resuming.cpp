@@ -2,6 +2,10 @@
 #include <train/support.hpp>
 
 #include <filesystem>
+#include <map>
+#include <optional>
+#include <tuple>
+#include <variant>
 
 // The names of these functions and types are part of the frozen sample.
 namespace covey_test_train_resuming {
@@ -107,6 +111,41 @@ TEST_CASE_METHOD(fixture, "objects among the arguments are compared by their con
     CHECK_THROWS_WITH(run(fn<fit_stored>, data(1, {"a", "b", ""})), Contains("argument 1.files differs"));
     CHECK(run(fn<fit_stored>, data(1, {"a", "b"})) == 1);
     CHECK(run(fn<fit_stored>, train::may_change(data(2, {"a", "b"}), "inputs")) == 2);
+}
+
+struct source {
+    covey::object<int> rows;
+    double weight = 1;
+    covey::packed with_handle;
+};
+struct nested_data {
+    std::vector<source> sources;
+    std::optional<covey::object<int>> validation;
+    std::map<std::string, covey::object<int>> by_name;
+    std::tuple<int, std::variant<int, covey::object<int>>> mixed;
+};
+task<std::uint64_t> fit_nested(train::session& run, nested_data /*data*/) {
+    const settings how;
+    co_return co_await fit(run, how, 0);
+}
+
+TEST_CASE_METHOD(fixture, "objects within containers are compared, and so are the values beside them", "[train]") {
+    const auto put = [this](int value) { return peers[0].run(covey::put(value)); };
+    const auto data = [&] { return nested_data{{{put(1), 1, covey::packed::from(put(0))}}, put(2), {{"a", put(3)}}, {4, put(5)}}; };
+    const auto check_refused = [&](const std::string& field, const auto& change) {
+        nested_data changed = data();
+        change(changed);
+        CHECK_THROWS_WITH(run(fn<fit_nested>, changed), Contains("argument 1." + field + " differs"));
+    };
+    run(fn<fit_nested>, data());
+    check_refused("sources", [&](nested_data& each) { each.sources[0].rows = put(9); });
+    check_refused("sources", [&](nested_data& each) { each.sources[0].weight = 2; });
+    check_refused("validation", [&](nested_data& each) { each.validation = put(9); });
+    check_refused("by_name", [&](nested_data& each) { each.by_name["a"] = put(9); });
+    check_refused("by_name", [&](nested_data& each) { each.by_name = {{"b", put(3)}}; });
+    check_refused("mixed", [&](nested_data& each) { std::get<0>(each.mixed) = 9; });
+    check_refused("mixed", [&](nested_data& each) { std::get<1>(each.mixed) = put(9); });
+    CHECK(run(fn<fit_nested>, data()) == 1);
 }
 
 struct renamed {

@@ -11,6 +11,7 @@
 #include <concepts>
 #include <cstdint>
 #include <iterator>
+#include <optional>
 #include <span>
 #include <string>
 #include <string_view>
@@ -18,6 +19,7 @@
 #include <type_traits>
 #include <typeinfo>
 #include <utility>
+#include <variant>
 #include <vector>
 
 namespace covey::train {
@@ -60,7 +62,7 @@ struct argument_traits<T> {
 /// The function, an argument, or a member of one. Part of the stored format.
 struct recorded_argument {
     std::string name;
-    std::uint64_t digest = 0;  ///< of an object's contents; 0 for a value with other handles, which differ in each run
+    std::uint64_t digest = 0;  ///< with the contents of objects, and without other handles, which differ in each run
     std::string text;          ///< only of a number or the function, because other values may be secret
     bool may_change = false;
 };
@@ -99,9 +101,40 @@ task<std::uint64_t> digest_of_contents(object<T> handle) {
 }
 
 template <class T>
-concept object_handle = wire::detail::is_a<T, object>;
+concept plain_struct = wire::has_fields<T> && !wire::detail::has_cereal<T> && !std::is_empty_v<T>;
+
+/// Calls `visit` with each part of a container, tuple, optional, variant or plain struct.
+template <class T, class Visit>
+void for_each_part(const T& value, const Visit& visit) {
+    using wire::detail::is_a;
+    if constexpr (is_a<T, std::optional>) {
+        if (value) visit(*value);
+    } else if constexpr (is_a<T, std::variant>) {
+        std::visit(visit, value);
+    } else if constexpr (is_a<T, std::pair> || is_a<T, std::tuple>) {
+        std::apply([&](const auto&... each) { (visit(each), ...); }, value);
+    } else if constexpr (plain_struct<T>) {
+        wire::for_each_field(value, [&](std::string_view /*field*/, const auto& each) { visit(each); });
+    } else if constexpr ((wire::has_layout<T> || std::is_array_v<T>) && requires { std::begin(value); }) {
+        for (const auto& each : value) visit(each);
+    }
+}
+
+/// Adds a value to the digest of the last argument. One that holds handles is taken apart, and only objects among them count.
 template <class T>
-concept object_range = requires(const T& all) { requires object_handle<std::iter_value_t<decltype(std::ranges::begin(all))>>; };
+void record_contents(argument_record& to, const T& value) {
+    std::uint64_t& digest = to.all.back().digest;
+    if constexpr (wire::detail::is_a<T, object>) {
+        to.objects.emplace_back(to.all.size() - 1, digest_of_contents(value));
+        return;
+    } else if constexpr (wire::serializable<T>) {
+        if (const std::uint64_t whole = digest_of(value)) {
+            digest = digest == 0 ? whole : hash_combine(digest, whole);
+            return;
+        }
+    }
+    for_each_part(value, [&to](const auto& each) { record_contents(to, each); });
+}
 
 template <class T>
 void record_value(argument_record& to, const std::string& name, const T& value) {
@@ -109,15 +142,11 @@ void record_value(argument_record& to, const std::string& name, const T& value) 
         to.all.push_back(record_number(name, static_cast<long double>(value)));
     } else if constexpr (std::is_array_v<T>) {
         for (std::size_t i = 0; i < std::extent_v<T>; ++i) record_value(to, name + "." + std::to_string(i), value[i]);
-    } else if constexpr (object_handle<T>) {
-        record_value(to, name, std::span(&value, 1));
-    } else if constexpr (object_range<T>) {
-        for (const auto& each : value) to.objects.emplace_back(to.all.size(), digest_of_contents(each));
-        to.all.push_back({name, 0, {}});
-    } else if constexpr (wire::has_fields<T> && !wire::detail::has_cereal<T> && !std::is_empty_v<T>) {
+    } else if constexpr (plain_struct<T>) {
         wire::for_each_field(value, [&](std::string_view field, const auto& each) { record_value(to, (name + ".").append(field), each); });
     } else {
-        to.all.push_back({name, digest_of(value), {}});
+        to.all.push_back({name, 0, {}});
+        record_contents(to, value);
     }
 }
 
