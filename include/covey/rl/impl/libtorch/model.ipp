@@ -125,7 +125,7 @@ model::model(const spaces& shapes, bool has_critic, const mlp_options& mlp, netw
     for (const at::Tensor& leaf : m_leaves) m_policy_size += static_cast<std::size_t>(leaf.numel());
     if (has_critic && !m_factory) {
         std::vector<std::uint32_t> sizes = m_sizes;
-        sizes.back() = 1;
+        sizes.at(mlp.hidden_layers + 1) = 1;
         add_perceptron(sizes, 1, random);
     }
     if (!shapes.is_discrete()) m_log_std = m_leaves.emplace_back(at::zeros({head_size}, at::kFloat).requires_grad_());
