@@ -55,7 +55,7 @@ def test_a_direct_call_runs_here_and_has_the_functions_own_signature() -> None:
 
 
 def test_pickles_name_the_module_that_the_replicas_of_all_releases_have() -> None:
-    from covey._apps.targets import _Deployed
+    from covey._apps.function import _Deployed
 
     named = {"Function": covey.Function, "SpawnedCall": covey.SpawnedCall, "lookup": covey.lookup, "_Deployed": _Deployed}
     for name, each in named.items():

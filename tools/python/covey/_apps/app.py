@@ -17,7 +17,7 @@ from .function import Function
 from .image import Image
 from .instances import needs_arguments
 from .loading import end_if_loading, main_name
-from .methods import Method, check_callable
+from .methods import Method
 from .options import OPTIONS, POLICY_OPTIONS, SERVING_OPTIONS, Needs, Policy, Serving, check_name
 from .own_daemon import any_cluster
 from .routes import Route, route_to, token_in
@@ -45,17 +45,18 @@ class Definition:
     is_python = True
 
     def __init__(self, app: "App", name: str, decorated: Any, place: str, given: Mapping[str, Any]) -> None:
-        self._batching = decorated if isinstance(decorated, Method) and decorated.max_size else None
-        value: Any = self._batching.function if self._batching else decorated
+        self._decorated, is_batched = decorated, isinstance(decorated, Method) and decorated.max_size
+        value: Any = decorated.function if is_batched else decorated
         self.app, self.name, self.value, self.place, self._given = app, name, value, place, given
         self.deployed_name = name  # another for a variant
         self.needs, self.serving, self.policy = _read_options(given)
         self.retries = self.policy.retries
         self.is_class = isinstance(value, type)
-        self.methods: dict[str, Method[..., Any, Any]] = {}
         if self.is_class:
             members = {key: each for base in reversed(value.__mro__) for key, each in vars(base).items()}
             self.methods = {check_name(key, "a method"): each for key, each in members.items() if isinstance(each, Method)}
+        else:
+            self.methods = {name: decorated if is_batched else Method(value)}
         self._check()
         module = sys.modules[value.__module__]
         self.module = main_name() if value.__module__ == "__main__" else value.__module__
@@ -65,33 +66,28 @@ class Definition:
     @property
     def slots(self) -> int:
         """The calls that keep one replica busy."""
-        return self.serving.concurrency * max([1, *(each.max_size for each in (self._batching, *self.methods.values()) if each)])
+        return self.serving.concurrency * max(each.max_size or 1 for each in self.methods.values())
 
     def handlers(self) -> list[Handler]:
-        if self.is_class:
-            return [
-                Handler(name, types.MethodType(each.function, self), each.max_size, each.max_wait) for name, each in self.methods.items()
-            ]
-        if self._batching:
-            return [Handler(self.name, self.value, self._batching.max_size, self._batching.max_wait)]
-        return [Handler(self.name, self.value)]
+        def bound(function: Any) -> Any:
+            return types.MethodType(function, self) if self.is_class else function
+
+        return [Handler(name, bound(each.function), each.max_size, each.max_wait) for name, each in self.methods.items()]
 
     def variant(self, options: Mapping[str, Any]) -> "Definition":
         """Returns it with other replicas, which a run starts at their first call."""
         given: dict[str, Any] = {**self._given, "min_replicas": 0, "max_replicas": self.serving.replicas}
         given |= {"gpu_model": None} if options.get("gpus") == 0 else {}
-        result = Definition(self.app, self.name, self._batching or self.value, self.place, _merged(given, options))
+        result = Definition(self.app, self.name, self._decorated, self.place, _merged(given, options))
         needs, serving = result.needs, result.serving
         suffix = digest_of([self.name, needs.counts, needs.pairs, needs.secrets, serving.replicas, serving.concurrency]).hex()[:10]
         result.deployed_name = f"{self.name[: max(_MAX_NAMES - len(self.app.name) - 11, 0)]}-{suffix}"
         return result
 
     def _check(self) -> None:
-        if not self.is_class:
-            check_callable(self.value)
-        elif not self.methods:
+        if not self.methods:
             raise TypeError("it has no method with @covey.method or @covey.batched")
-        elif self.serving.asgi or self.serving.schedule is not None:
+        if self.is_class and (self.serving.asgi or self.serving.schedule is not None):
             raise TypeError("asgi, server and schedule are options of functions, not of classes")
         if not os.path.isfile(getattr(sys.modules.get(self.value.__module__), "__file__", None) or ""):
             raise TypeError("replicas import it, so it must be defined in a file; a notebook can import that file")

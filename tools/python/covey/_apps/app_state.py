@@ -27,7 +27,7 @@ def location() -> str:
     storage = os.environ.get("COVEY_JOB_STORAGE", "").rstrip("/")
     if not storage or storage.startswith("/dev/null/"):
         raise Error("no durable location: start all daemons with the same `--storage`, or give a location", "bad_argument")
-    if obstacle := host.find_unshared_storage():
+    if obstacle := host.ask({"verb": "storage"}):  # why the daemons do not have the same
         raise Error(f"the app {app} cannot have queues, dictionaries or workflows, because {obstacle}", "bad_argument")
     return f"{storage}/apps/{prefix}/run" if host.this.is_isolated else f"{storage}/apps/{app}/durable"
 

@@ -144,17 +144,15 @@ class Calls:
     def commit(self, work: Work, only_flushes: bool = False) -> None:
         """Makes its outcome a failure unless the volumes get its files, or with `only_flushes`, the folders of the volumes."""
         try:
-            host.flush_for_outcome() if only_flushes else host.commit_for_outcome()
+            if host.this.written_volumes:
+                host.flush(is_frequent=True) if only_flushes else host.commit_for_outcome()
         except CommitError as error:
             if work.outcome is not None and work.outcome["status"] == 200:
                 work.outcome = work.encode(None, error)
 
     def pickled(self, name: str, value: Any, error: BaseException | None) -> Outcome:
         if error is None:
-            try:
-                return outcome_of(200, None, pickle=dump_pickle(value, "a result"))
-            except Exception as failure:  # noqa: BLE001
-                error = failure
+            return outcome_of(200, None, pickle=dump_pickle(value, "a result"))
         text = describe(error, host.this.folder)[-100_000:]
         host.log(f"{name} failed:\n{text}")
         if not isinstance(error, Exception):  # it would end the caller, perhaps with the exit code 0
@@ -163,16 +161,19 @@ class Calls:
             )
         return outcome_of(500, text.rpartition("\n")[2], pickle=dump_exception(error), traceback=text)
 
+    def fired(self, name: str, _: Any, error: BaseException | None) -> Outcome:
+        """A schedule's job takes an exit code, but no result."""
+        if isinstance(error, SystemExit) and isinstance(error.code, int | None):
+            return self.pickled(name, None, None) | {"exit_code": int(error.code or 0)}
+        return self.pickled(name, None, error)
+
     def _plain(self, handler: Handler, value: Any, error: BaseException | None) -> Outcome:
-        if error is None:
-            try:
-                types = handler.types
-                if len(text := dump_json(list(map(types.shape, value)) if types.yields else types.shape(value))) > MAX_BYTES:
-                    raise ValueError("a result must not exceed 64 MiB; pass large data through a volume")
-                return outcome_of(200, json.loads(text))
-            except Exception as failure:  # noqa: BLE001
-                error = failure
-        return outcome_of(*self.public_failure(handler.name, error))
+        if error is not None:
+            return outcome_of(*self.public_failure(handler.name, error))
+        types = handler.types
+        if len(text := dump_json(list(map(types.shape, value)) if types.yields else types.shape(value))) > MAX_BYTES:
+            raise ValueError("a result must not exceed 64 MiB; pass large data through a volume")
+        return outcome_of(200, json.loads(text))
 
     def public_failure(self, name: str, error: BaseException) -> tuple[int, str]:
         """Logs it, and returns a status and a text. As in C++, the text of an unexpected exception goes only to the log."""

@@ -37,13 +37,13 @@ class Channel:
             self._changed.notify_all()
         self._on_change()
 
-    async def put_async(self, item: Any, size: int) -> None:
+    async def wait_for_room(self) -> None:
+        """After it, the only writer's `put` does not block."""
         import asyncio
 
         await asyncio.sleep(0)
         while self.is_full():
             await asyncio.sleep(0.005)
-        self.put(item, size)
 
     def take(self, timeout: float | None) -> list[Any] | None:
         """Returns all that it has, which is nothing after the timeout, and None at the end."""

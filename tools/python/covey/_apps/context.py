@@ -21,8 +21,13 @@ _current: contextvars.ContextVar[dict[str, Any]] = contextvars.ContextVar("covey
 _latest: dict[str, Any] = {}  # for the threads that a call starts
 
 
+def volume_of(source: str) -> str:
+    """Returns the name in NAME@VERSION/FOLDER."""
+    return source.partition("/")[0].partition("@")[0]
+
+
 def note_write(volume: str) -> None:
-    _marks[volume.partition("/")[0].partition("@")[0]] = os.urandom(8).hex()
+    _marks[volume_of(volume)] = os.urandom(8).hex()
 
 
 def catch_up(marks: Mapping[str, str]) -> None:

@@ -1,10 +1,11 @@
 """Ends the calls that exceed their timeout."""
 
+import contextlib
 import faulthandler
 import signal
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 
 from .._exceptions import TimedOutError
 from .execution import Execution
@@ -21,30 +22,28 @@ class Deadlines:
     def __init__(self, on_stuck: Callable[[Execution], None]) -> None:
         self._on_stuck = on_stuck
         self._mutex = threading.Lock()  # guards the rest
-        self._watched: dict[Execution, float] = {}
+        self._watched: dict[Execution, tuple[float, str]] = {}  # the deadline, and the text of its error
         self._armed_for: float | None = None
-        self._has_thread = self._has_timer = False
+        self._thread = threading.Thread(target=self._watch, daemon=True)
+        self._has_timer = False
 
-    def add(self, execution: Execution, timeout: float | None, name: str, option: str) -> None:
-        if timeout is None and self._armed_for is None:
-            return
+    @contextlib.contextmanager
+    def limit(self, execution: Execution, timeout: float | None, name: str, option: str) -> Iterator[None]:
         with self._mutex:
             if timeout is not None:
-                self._watched[execution] = execution.deadline = time.monotonic() + timeout
-                execution.lateness = f"{name} has not ended within its {option} of {timeout:g} s"
+                self._watched[execution] = time.monotonic() + timeout, f"{name} has not ended within its {option} of {timeout:g} s"
             self._arm()
-            if not self._has_thread:
-                self._has_thread = True
-                threading.Thread(target=self._watch, daemon=True).start()
-            if execution.is_on_main and not self._has_timer:
-                # A regular expression holds the GIL, but runs signal handlers, during which the other threads get it.
-                self._has_timer = True
-                signal.signal(signal.SIGVTALRM, lambda *_: time.sleep(0.001))
-                signal.siginterrupt(signal.SIGVTALRM, False)
-                signal.setitimer(signal.ITIMER_VIRTUAL, 0.25, 0.25)
-
-    def remove(self, execution: Execution) -> None:
-        if execution.deadline is not None:
+            if self._watched and self._thread.ident is None:
+                self._thread.start()
+                if execution.is_on_main:
+                    # A regular expression holds the GIL, but runs signal handlers, during which the other threads get it.
+                    self._has_timer = True
+                    signal.signal(signal.SIGVTALRM, lambda *_: time.sleep(0.001))
+                    signal.siginterrupt(signal.SIGVTALRM, False)
+                    signal.setitimer(signal.ITIMER_VIRTUAL, 0.25, 0.25)
+        try:
+            yield
+        finally:
             with self._mutex:
                 self._watched.pop(execution, None)
 
@@ -54,11 +53,11 @@ class Deadlines:
 
     def _arm(self) -> None:
         """Only this watchdog can end native code that never releases the GIL. Setting it is slow, so it may be a second late."""
-        earliest = min(self._watched.values(), default=None)
-        if earliest is None:
+        earliest = min((deadline for deadline, _ in self._watched.values()), default=None)
+        if earliest is None and self._armed_for is not None:
             faulthandler.cancel_dump_traceback_later()
             self._armed_for = None
-        elif self._armed_for is None or abs(earliest - self._armed_for) > 1:
+        elif earliest is not None and (self._armed_for is None or abs(earliest - self._armed_for) > 1):
             faulthandler.dump_traceback_later(max(earliest - time.monotonic(), 0) + _LAST_RESORT_S, file=this.log, exit=True)
             self._armed_for = earliest
 
@@ -67,17 +66,15 @@ class Deadlines:
             time.sleep(_POLL_S)
             with self._mutex:
                 self._arm()
-                if not self._watched:
-                    self._has_thread = False
-                    return
                 now = time.monotonic()
-                late = [(each, now - deadline) for each, deadline in self._watched.items() if deadline <= now]
-            for each, by in late:
+                late = [(each, now - deadline, text) for each, (deadline, text) in self._watched.items() if deadline <= now]
+            for each, by, text in late:
                 if each.claim():
                     each.interrupt()
                     for work in each.batch:
-                        work.settle(None, TimedOutError(each.lateness, "timed_out"))
+                        work.settle(None, TimedOutError(text, "timed_out"))
                         work.end()
                 elif by > CLEANUP_S:
-                    self.remove(each)
+                    with self._mutex:
+                        self._watched.pop(each, None)
                     self._on_stuck(each)

@@ -19,12 +19,13 @@ from .._exceptions import DeploymentError, Error
 from .app_state import running_apps
 from .cluster import Cluster
 from .commits import EARLIER_S, check_losses, commit, losses_with_hosts
+from .context import volume_of
 from .image import Image
 from .options import STOP_GRACE_S, WEB_PACKAGES
 from .outcomes import await_unfetched
 from .own_daemon import count_gpus
 from .routes import KEY_SECRET, TOKEN_SECRET, Route, routes
-from .script_values import Store, Values, compare
+from .script_values import Store, Values
 from .sidecar import find_sidecar
 from .sources import RUNTIME, CodeCopies
 from .values import dump_json, pickled_call
@@ -102,9 +103,9 @@ class _Plan:
             "policy": {name: getattr(policy, name) for name in ("timeout", "retries", "retry_delay")},
             "values": self.entry,
             "withheld": [] if self._is_run else sorted(self.values.environment().withheld),
-            "volumes": [each.partition("/")[0].partition("@")[0] for each in needs.volumes.values()],
-            "followed_volumes": sorted(needs.followed_volumes()),
-            "written_volumes": sorted(needs.written_volumes()),
+            "volumes": list(map(volume_of, needs.volumes.values())),
+            "followed_volumes": sorted(needs.followed_volumes),
+            "written_volumes": sorted(needs.written_volumes),
             "is_isolated": self.is_isolated,
         }
 
@@ -159,7 +160,7 @@ class _Plan:
         Ending it now is only the second choice, because peerd replaces a scheduled replica at once.
         """
         serving, token = self.definition.serving, self.definition.token()
-        if not self.definition.needs.latest_volumes() or serving.asgi or (serving.min_replicas and not self._is_run):
+        if not self.definition.needs.latest_volumes or serving.asgi or (serving.min_replicas and not self._is_run):
             return
         try:
             route.request("PUT", "/expire", token, dump_json(pickled_call(route.key(), route.name, "/expire", None)))
@@ -196,18 +197,26 @@ def _create_volume(cluster: Cluster, name: str, definitions: Sequence[Definition
 
 
 def _compare_values(plans: Sequence[_Plan], is_run: bool) -> None:
-    groups: dict[str, list[_Plan]] = {}
+    """Functions whose replicas import alike share an import. A deployment is refused if a value differs, unless it does at every import."""
+    groups: dict[str, list[Values]] = {}
     for plan in plans:
         needs = plan.definition.needs
-        groups.setdefault(repr((plan.folder, needs.files, plan.values.environment(), sorted(needs.volumes))), []).append(plan)
+        groups.setdefault(repr((plan.folder, needs.files, plan.values.environment(), sorted(needs.volumes))), []).append(plan.values)
     for group in groups.values():
         with _blaming(group[0].definition):
-            differing = list(compare([each.values for each in group], is_run))
-        for values, titles in differing:
-            with _blaming(values.definition):
-                cause = f"a deployment stores no values, and importing {values.definition.file} does not give the script's {titles}"
-                advice = "set that at the top level of the file, or pass it with env, secrets, files or an argument"
-                raise error_for("bad_argument", cause, advice)
+            for each, imported in zip(group, group[0].import_anew(group), strict=True):
+                each.imported = imported
+            differing = [] if is_run else [list(filter(each.differs, each.reach.variables)) for each in group]
+            if not any(differing):
+                continue
+            time.sleep(1)  # so that a time in whole seconds differs too
+            second = group[0].import_anew(group)
+        for each, places, again in zip(group, differing, second, strict=True):
+            if titles := ", ".join(each.reach.variables[place].title for place in places if again[place] == each.imported[place]):
+                with _blaming(each.definition):
+                    cause = f"a deployment stores no values, and importing {each.definition.file} does not give the script's {titles}"
+                    advice = "set that at the top level of the file, or pass it with env, secrets, files or an argument"
+                    raise error_for("bad_argument", cause, advice)
 
 
 def _prepared(
@@ -226,8 +235,8 @@ def _prepared(
             plans[-1].check(cluster, stored)
             plans[-1].values.sources = folder, list(plans[-1].files())
     _compare_values(plans, is_run)
-    written = {name for each in definitions for name in each.needs.written_volumes()}
-    readers = {name: each for each in definitions for name in each.needs.followed_volumes() & written}
+    written = {name for each in definitions for name in each.needs.written_volumes}
+    readers = {name: each for each in definitions for name in each.needs.followed_volumes & written}
     new = [name for name in sorted(readers.keys() - cluster.volumes()) if "~" not in name] if readers else []  # another owner's exists
     if new and not dry_run:
         _start(cluster, plans, dry_run=True)
@@ -285,7 +294,7 @@ class Run:
         started = _start(client, plans, temporary=True)
         for plan, about in zip(plans, started, strict=True):
             route = routes[plan.name] = Route(plan.name, cluster, about["url"] if cluster.is_own else client.forward(plan.name), key)
-            route.store, route.unfetched = self._values, set()
+            route.store = self._values
             plan.expire_trial(route)
             self._started[plan.definition.deployed_name] = plan, route
 
@@ -328,7 +337,7 @@ class Run:
             losses += [each for route in own for each in losses_with_hosts(route)]
             removed = self._client.remove_apps([each.name for each in own], time.monotonic() - self._began)
         except Error:
-            writers = [route for plan, route in self._started.values() if plan.definition.needs.written_volumes()]
+            writers = [route for plan, route in self._started.values() if plan.definition.needs.written_volumes]
             losses += [(each, Loss("unconfirmed", "no daemon has confirmed the last commit of its volumes")) for each in writers]
             raise
         losses += [(route, each) for route, some in zip(own, removed, strict=True) for each in some]

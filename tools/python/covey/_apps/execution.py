@@ -12,13 +12,11 @@ from typing import Any
 
 from .._control import warn
 from .._running import Interrupted, cancel_other_tasks
-from .instances import Choice
 from .threads import start_thread
 from .work import Work
 
 CANCEL_SIGNAL = signal.SIGRTMIN + 5
 _CANCEL_S = 2
-_MAX_ITEMS = 1_000_000
 _PROCESS, _numbers = os.urandom(8).hex(), itertools.count()
 
 
@@ -62,10 +60,20 @@ class Loop:
             wait([asyncio.run_coroutine_threadsafe(cancel_other_tasks("a replica", warn), self._loop)], _CANCEL_S)
 
 
-def _collect(items: list[Any], item: Any) -> None:
-    if len(items) == _MAX_ITEMS:
-        raise ValueError(f"a generator's result has up to {_MAX_ITEMS} items; use its method stream")
-    items.append(item)
+def _drain(work: Work, generator: Any) -> list[Any]:
+    with contextlib.closing(generator):
+        for item in generator:
+            work.add_item(item)
+    return work.listed
+
+
+async def _drain_async(work: Work, generator: Any) -> list[Any]:
+    async with contextlib.aclosing(generator):
+        async for item in generator:
+            work.add_item(item)
+            if work.items is not None:
+                await work.items.wait_for_room()
+    return work.listed
 
 
 class Execution:
@@ -76,8 +84,6 @@ class Execution:
         self.is_on_main = self._thread == threading.main_thread().ident
         self.id = f"{_PROCESS}{next(_numbers)}"
         self.is_interrupted = self.is_stuck = False
-        self.deadline: float | None = None
-        self.lateness = ""  # the error's text, should it pass the deadline
         self._mutex = threading.Lock()  # guards the next two
         self._is_inside = False
         self._task: Any = None
@@ -115,7 +121,7 @@ class Execution:
             self._is_inside = False
             raise Interrupted
 
-    def _call(self, function: Callable[..., Any], args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
+    def call(self, function: Callable[..., Any], args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
         try:
             with self._mutex:
                 if self.is_interrupted:
@@ -141,43 +147,18 @@ class Execution:
             with self._mutex:
                 self._task = None
 
-    def construct(self, kind: type, choice: Choice) -> Any:
-        return self._call(kind, choice.args, choice.kwargs)
-
     def results_of(self, function: Callable[..., Any]) -> list[Any]:
         work = self.batch[0]
         if work.handler.max_size:
-            results = self._call(function, ([each.args[0] for each in self.batch],), {})
+            results = self.call(function, ([each.args[0] for each in self.batch],), {})
             if isinstance(results, Mapping) or hasattr(results, "columns"):  # iterating would give its keys or columns
                 raise TypeError(f"{work.handler.name} must return a list with a result for each item, not a {type(results).__name__}")
             if len(values := list(results)) != len(self.batch):
                 raise RuntimeError(f"{work.handler.name} has returned {len(values)} results for a batch of {len(self.batch)}")
             return values
-        value = self._call(function, work.args, work.kwargs)
+        value = self.call(function, work.args, work.kwargs)
         if inspect.isgenerator(value):
-            value = self._call(self._drain, (work, value), {})
+            value = self.call(_drain, (work, value), {})
         elif inspect.isasyncgen(value):
-            value = self._call(self._drain_async, (work, value), {})
+            value = self.call(_drain_async, (work, value), {})
         return [value]
-
-    @staticmethod
-    def _drain(work: Work, generator: Any) -> list[Any]:
-        items: list[Any] = []
-        with contextlib.closing(generator):
-            for item in generator:
-                if work.items is None:
-                    _collect(items, item)
-                else:
-                    work.items.put(data := work.encode_item(item), len(data))
-        return items
-
-    @staticmethod
-    async def _drain_async(work: Work, generator: Any) -> list[Any]:
-        items: list[Any] = []
-        async with contextlib.aclosing(generator):
-            async for item in generator:
-                if work.items is None:
-                    _collect(items, item)
-                else:
-                    await work.items.put_async(data := work.encode_item(item), len(data))
-        return items

@@ -6,7 +6,7 @@ import functools
 import os
 import re
 from collections.abc import AsyncGenerator, AsyncIterable, Callable, Coroutine, Generator, Iterable, Mapping
-from typing import TYPE_CHECKING, Any, Generic, Literal, ParamSpec, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Generic, Literal, NoReturn, ParamSpec, TypeVar, overload
 
 from .._control_errors import error_for
 from .._exceptions import CodeMismatchError, Error
@@ -16,8 +16,7 @@ from .cluster import is_replica, shared_cluster
 from .commits import EARLIER_S, commit, commit_calls
 from .options import POLICY_OPTIONS, REPLICA_OPTIONS, Policy, check_count
 from .outcomes import NAME, SpawnedCall, token_of, value_of
-from .routes import Route, Stopper, can_ask_daemons, listed_apps
-from .targets import _Deployed
+from .routes import Route, Stopper, can_ask_daemons, listed_apps, route_to
 from .values import dump_json, pickled_call
 from .work import Overrides
 
@@ -28,6 +27,37 @@ P = ParamSpec("P")
 R = TypeVar("R")
 
 _MAX_IN_FLIGHT = 240  # `peerd forward` carries 256 connections
+
+
+class _Deployed:
+    """Where the calls of a function that was found by its name go. A decorated one has its `Definition`, with the same methods."""
+
+    def __init__(self, app: str, is_python: bool, retries: int, token: str) -> None:
+        self._app, self.is_python, self.retries, self._token = app, is_python, retries, token
+
+    def token(self) -> str:
+        return self._token
+
+    def route(self) -> Route:
+        return route_to(self._app)
+
+    def all_routes(self) -> list[Route]:
+        return [self.route()]
+
+    def variant(self, options: Mapping[str, Any]) -> NoReturn:
+        raise TypeError(f"the {min(options)} of a deployed function cannot be overridden; deploy a second function with that option")
+
+    def capacity(self) -> int:
+        return int(self.route().request("GET", "/about", self._token)["capacity"]) if self.is_python else 8
+
+    def web_path(self, name: str) -> str:
+        try:
+            paths = self.route().request("GET", "/about", self._token)["paths"] if self.is_python else {}
+        except CodeMismatchError:  # an ASGI app has no such route
+            return "/"
+        if name not in paths:
+            raise Error(f"{name} of the app {self._app} is no web endpoint; deploy it with the option listen", "bad_argument")
+        return str(paths[name])
 
 
 class Function(Generic[P, R]):

@@ -90,29 +90,19 @@ def report_failure(text: str) -> None:
         ask({"verb": "note", "kind": "failure", "text": text})
 
 
-def find_unshared_storage() -> str:
-    """Returns why the daemons do not have the same storage, or an empty text."""
-    return str(ask({"verb": "storage"}) or "")
-
-
-def _flush(is_frequent: bool) -> None:
+def flush(is_frequent: bool) -> None:
+    """Lets a commit that the daemon makes have what Python's files have buffered. Raises CommitError."""
     try:
         flush_files(is_frequent=is_frequent)
     except OSError as error:
         raise error_for("commit_failed", f"cannot write an open file: {error}", "free some space") from None
 
 
-def flush_for_outcome() -> None:
-    """Lets a commit that the daemon makes have what Python's files have buffered. Raises CommitError."""
-    if this.written_volumes:
-        _flush(is_frequent=True)
-
-
 def order_volumes(verb: str) -> None:
     """The verb is "commit" or "reload". Raises CommitError or ConflictError."""
     if verb == "reload":
         order_volumes("commit")
-    _flush(is_frequent=False)
+    flush(is_frequent=False)
     began = time.time()
     done = ask({"verb": verb}, "commit_failed", _VOLUMES_S)
     if done["failure"]:

@@ -39,11 +39,6 @@ def on_exit(function: F) -> F:
     return function
 
 
-def exit_hooks_of(kind: type) -> list[str]:
-    members = [each for base in kind.__mro__ for each in vars(base).items()]
-    return list({name: None for name, each in members if inspect.isfunction(each) and hasattr(each, "_covey_on_exit")})
-
-
 def needs_arguments(value: Callable[..., Any]) -> str:
     """Returns why it cannot be called without any, or an empty text."""
     try:
@@ -76,7 +71,8 @@ class Instances:
     def __init__(self, kind: type, limit: int, finish: Callable[[Any], Any]) -> None:
         self._kind, self._limit, self._finish, self._folder = kind, limit, finish, os.getcwd()
         self._signature = inspect.signature(kind)
-        self._hooks = exit_hooks_of(kind)
+        members = [each for base in kind.__mro__ for each in vars(base).items()]
+        self._hooks = {name: None for name, each in members if inspect.isfunction(each) and hasattr(each, "_covey_on_exit")}
         self._mutex = threading.Lock()  # guards the next
         self._kept: dict[bytes, _Kept] = {}  # the least recently used first
         self._making = threading.Lock()
@@ -107,14 +103,14 @@ class Instances:
             return kept
 
     @contextlib.contextmanager
-    def using(self, choice: Choice, construct: Callable[[type, Choice], Any]) -> Iterator[Any]:
-        if (kept := self._find(choice.key)) is None:
+    def using(self, key: bytes, construct: Callable[[type], Any]) -> Iterator[Any]:
+        if (kept := self._find(key)) is None:
             with self._making:
-                if (kept := self._find(choice.key)) is None:
+                if (kept := self._find(key)) is None:
                     self._evict()
-                    kept = _Kept(construct(self._kind, choice), 1)
+                    kept = _Kept(construct(self._kind), 1)
                     with self._mutex:
-                        self._kept[choice.key] = kept
+                        self._kept[key] = kept
         try:
             yield kept.instance
         finally:

@@ -17,8 +17,10 @@ class Method(Generic[P, R, L]):
     """A Function when it is taken from its class, and an ordinary method, of the type L, when it is taken from an instance."""
 
     def __init__(self, function: Callable[..., Any], max_size: int = 0, max_wait: float = 0) -> None:
-        check_callable(function)
-        self.function, self.max_size, self.max_wait = function, max_size, max_wait
+        if not inspect.isfunction(function):
+            raise TypeError(f"only what `def` or `class` defines can be part of an app, not {function!r}")
+        self.function: Callable[..., Any] = function
+        self.max_size, self.max_wait = max_size, max_wait
         self._name = function.__name__
 
     def __set_name__(self, owner: type, name: str) -> None:
@@ -34,11 +36,6 @@ class Method(Generic[P, R, L]):
         if "_covey_target" not in vars(owner):  # a base class, which need not belong to an app
             return self.function
         return Function(self._name, vars(owner)["_covey_target"], self.function)
-
-
-def check_callable(function: object) -> None:
-    if not inspect.isfunction(function):
-        raise TypeError(f"only what `def` or `class` defines can be part of an app, not {function!r}")
 
 
 @overload

@@ -9,6 +9,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from .._control import Options
+from .context import volume_of
 from .image import Image
 from .periods import cron_for
 from .storage import Secret, Volume
@@ -78,18 +79,10 @@ class Needs:
         if (model := given.get("gpu_model")) is not None:
             self.pairs["where"]["gpu_model"] = check_name(model, "a model of GPU").upper()
             self.counts["gpus"] = self.counts["gpus"] or 1
-
-    def latest_volumes(self) -> set[str]:
-        """Returns the names of the volumes that it mounts without a fixed version."""
-        return {name for each in self.volumes.values() if "@" not in (name := each.partition("/")[0].removesuffix("@latest"))}
-
-    def written_volumes(self) -> set[str]:
-        return {each.partition("/")[0].partition("@")[0] for path, each in self.volumes.items() if not path.endswith(":ro")}
-
-    def followed_volumes(self) -> set[str]:
-        """Returns those that it only reads, without a fixed version."""
-        names = [each.partition("/")[0].removesuffix("@latest") for path, each in self.volumes.items() if path.endswith(":ro")]
-        return {each for each in names if "@" not in each}
+        latest = {path: each for path, each in self.volumes.items() if "@" not in each.partition("/")[0].removesuffix("@latest")}
+        self.latest_volumes = set(map(volume_of, latest.values()))  # those without a fixed version
+        self.followed_volumes = {volume_of(each) for path, each in latest.items() if path.endswith(":ro")}
+        self.written_volumes = {volume_of(each) for path, each in self.volumes.items() if not path.endswith(":ro")}
 
     def _attached_folders(self) -> list[str]:
         sources = [each for path, each in self.volumes.items() if not path.endswith((":ro", ":shared"))]
@@ -170,8 +163,9 @@ class Serving:
             self.schedule, self.period = cron_for(schedule)
         if not isinstance(self.server, bool) and check_count("server", self.server, 1, 65535) and self.replicas > 1:
             raise ValueError('replicas cannot share a port; let the server listen at os.environ["PORT"], and write server=True')
-        if (self.wsgi or self.server) and self.listen is None:
-            raise ValueError(f"{'wsgi' if self.wsgi else 'server'} needs listen, where 0 is any free port")
+        for name in ("wsgi", "server", "asgi", "allow_unauthenticated"):
+            if getattr(self, name) and self.listen is None:
+                raise ValueError(f"{name} needs listen, where 0 is any free port")
         self.asgi = self.asgi or self.wsgi or bool(self.server)  # all get plain requests instead of calls
         self.idle_timeout = check_seconds("idle_timeout", self.idle_timeout)
         self.start_timeout = check_seconds("start_timeout", self.start_timeout, 3600)
@@ -181,8 +175,6 @@ class Serving:
         for name, kind in (*flags, ("token_secret", str), ("schedule", str), ("zone", str)):
             if (value := getattr(self, name)) is not None and not isinstance(value, kind):
                 raise TypeError(f"{name} must be a {kind.__name__}, not {value!r}")
-        if self.listen is None and (self.asgi or self.allow_unauthenticated):
-            raise ValueError(f"{'asgi' if self.asgi else 'allow_unauthenticated'} needs listen, where 0 is any free port")
         if self.schedule is None and self.zone is not None:
             raise ValueError("zone needs schedule")
         if self.schedule is not None and self.asgi:

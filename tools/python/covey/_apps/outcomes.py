@@ -60,7 +60,7 @@ def value_of(route: Route, outcome: Any, token: str) -> Any:
 def await_unfetched(route: Route, token: str) -> list[str]:
     """At the end of a run: waits for the spawned calls that nobody has waited for, prints their output, and returns their failures."""
     failures = []
-    for handle in list(route.unfetched or ()):
+    for handle in list(route.unfetched):
         outcome = SpawnedCall[Any](f"{route.name}/{handle}", token=token)._outcome(None)
         stored_calls.take_over(outcome)
         if outcome["status"] not in (200, CANCELLED):
@@ -118,7 +118,7 @@ class SpawnedCall(Generic[R]):
                 raise TimeoutError(f"the call {self.id} has not ended within {timeout} s")
             time.sleep(min(pause, left))
             pause = min(1.5 * pause, 1)
-        if route.unfetched is not None and self._handle in route.unfetched:
+        if self._handle in route.unfetched:
             route.unfetched.discard(self._handle)
             for line in outcome.get("output", "").splitlines():
                 print_output(*json.loads(line))
@@ -129,5 +129,4 @@ class SpawnedCall(Generic[R]):
         route = route_to(self._app)
         if not stored_calls.ask_daemon(route, verb="cancel", handle=self._handle):
             route.request("DELETE", self._path, self._token)
-        if route.unfetched is not None:
-            route.unfetched.discard(self._handle)
+        route.unfetched.discard(self._handle)

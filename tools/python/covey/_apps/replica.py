@@ -45,7 +45,7 @@ def _abort() -> None:
 
 
 def _end_server(cuda_error: str) -> None:
-    report_replacement(cuda_error)
+    report_replacement(f"it cannot use CUDA after {cuda_error}")
     os.kill(os.getpid(), signal.SIGTERM)  # uvicorn answers the requests that it has
 
 

@@ -111,7 +111,7 @@ class Route:
         self.reported_losses: set[str] = set()
         self.is_waking = False  # a daemon has stored its latest spawned call
         self.store: Store | None = None  # in the script of a run
-        self.unfetched: set[str] | None = None  # in a run, the handles of spawned calls whose end nobody has seen
+        self.unfetched: set[str] = set()  # in a run, the handles of spawned calls whose end nobody has seen
         self.has_lost_replica, self.committed_at = False, 0.0
         self.written: dict[str, float] = {}  # by volume, when a call that may have written it has last answered
         self.writers: set[str] = set()  # the daemons on which its calls have written since the last commit

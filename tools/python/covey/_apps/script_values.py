@@ -16,8 +16,7 @@ import subprocess
 import sys
 import tempfile
 import threading
-import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -130,18 +129,6 @@ def _link(source: Path, target: Path, top: Path) -> None:
         target.symlink_to(source)
     for each in source.iterdir() if source.is_dir() and not target.is_symlink() else ():
         _link(each, target / each.name, top)
-
-
-def compare(all_values: Sequence[Values], is_run: bool) -> Iterator[tuple[Values, str]]:
-    """Takes functions whose replicas import alike. For a deployment, yields the titles of what differs, unless it does at every import."""
-    for each, imported in zip(all_values, all_values[0].import_anew(all_values), strict=True):
-        each.imported = imported
-    differing = [] if is_run else [[place for place in each.reach.variables if each.differs(place)] for each in all_values]
-    if any(differing):
-        time.sleep(1)  # so that a time in whole seconds differs too
-        for each, places, again in zip(all_values, differing, all_values[0].import_anew(all_values), strict=True):
-            if titles := [each.reach.variables[place].title for place in places if again[place] == each.imported[place]]:
-                yield each, ", ".join(titles)
 
 
 class Store:

@@ -3,6 +3,7 @@
 import array
 import contextlib
 import dataclasses
+import functools
 import http.server
 import json
 import os
@@ -145,7 +146,7 @@ class Request:
         """Returns the outcome of a script's request for a queue or dictionary. It does not wait for the function's calls."""
         try:
             return self.server.calls.pickled(kind, app_state.request_here(kind, [app_state.location(), *place], *request), None)
-        except Error as error:
+        except (Error, ValueError) as error:
             return self.server.calls.pickled(kind, None, error)
 
     @staticmethod
@@ -154,27 +155,15 @@ class Request:
         return describe_writes(began) | ({"writes": host.daemon_identity()} if host.this.written_volumes else {})
 
     def _run_firing(self, call: dict[str, Any], fired_ms: int) -> None:
-        """Runs the call of a schedule's job, which takes the output and an exit code, but no result."""
+        """Runs the call of a schedule's job, which takes its output."""
         server, definition = self.server, self.server.definition
-        if definition.needs.latest_volumes() and not definition.serving.min_replicas and 1000 * host.this.loaded_at < fired_ms:
+        if definition.needs.latest_volumes and not definition.serving.min_replicas and 1000 * host.this.loaded_at < fired_ms:
             server.retire()
         self._admitted(call)
-
-        def prepare() -> Work:
-            work = server.calls.prepare(call)
-            encode = work.encode
-
-            def without_result(_: Any, error: BaseException | None) -> dict[str, Any]:
-                if isinstance(error, SystemExit) and isinstance(error.code, int | None):
-                    return encode(None, None) | {"exit_code": int(error.code or 0)}
-                return encode(None, error)
-
-            work.encode = without_result
-            return work
-
         if server.output is not None:
             server.output.take()  # that of earlier calls
-        self._run_call(prepare, True, "commit")
+        encode = functools.partial(server.calls.fired, definition.name)
+        self._run_call(lambda: dataclasses.replace(server.calls.prepare(call), encode=encode), True, "commit")
 
     def _run_stream(self, call: dict[str, Any], sends_output: bool) -> None:
         calls, began = self.server.calls, time.monotonic()

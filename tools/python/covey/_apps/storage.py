@@ -9,7 +9,7 @@ from .._control_errors import CommitError, error_for
 from . import host
 from .cluster import Cluster, is_replica
 from .commits import commit_calls
-from .context import note_write
+from .context import note_write, volume_of
 from .own_daemon import any_cluster
 
 
@@ -53,7 +53,7 @@ class Volume:
         self._order("reload")
 
     def _order(self, verb: str) -> None:
-        name = self.name.partition("/")[0].partition("@")[0]
+        name = volume_of(self.name)
         if not is_replica() or (host.this.volumes is not None and name not in host.this.volumes):
             advice = f"call it in a function that mounts the volume, or use that function's {verb}() in the script"
             raise error_for("bad_argument", f"cannot {verb} the volume {name}: it is not mounted by a function here", advice)

@@ -66,9 +66,7 @@ def spawn(route: Route, token: str, call: dict[str, Any], body: bytes) -> str:
 
 def remember(route: Route, handle: str) -> None:
     """In a run, the script waits for the calls that nobody has waited for."""
-    if route.unfetched is None and host.this.run_prefix and route.name.startswith(host.this.run_prefix):
-        route.unfetched = set()
-    if route.unfetched is not None:
+    if route.store is not None or (host.this.run_prefix and route.name.startswith(host.this.run_prefix)):
         route.unfetched.add(handle)
 
 

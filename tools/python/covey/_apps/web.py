@@ -151,10 +151,7 @@ class _Endpoint:
         copied = {each.name for each in (*self._query.values(), *self._body.values())} if calls.policy.retry_on else ()
 
         def encode(value: Any, error: BaseException | None) -> dict[str, Any]:
-            try:
-                return {"value": None if error else list(map(types.shape, value)) if types.yields else plain(value), "error": error}
-            except Exception as failure:  # noqa: BLE001
-                return {"error": RuntimeError(f"the result does not fit its annotation: {failure}")}
+            return {"value": None if error else list(map(types.shape, value)) if types.yields else plain(value), "error": error}
 
         def encode_item(item: Any) -> bytes:
             text = isinstance(item, str) and "text/plain"

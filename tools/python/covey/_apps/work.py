@@ -14,6 +14,7 @@ from .instances import DEFAULT, Choice
 from .options import Policy
 
 Outcome = dict[str, Any]
+_MAX_ITEMS = 1_000_000
 
 
 @dataclasses.dataclass(eq=False)
@@ -43,7 +44,8 @@ class Work:
     encode: Callable[[Any, BaseException | None], Outcome]
     policy: Policy
     instance: Choice = DEFAULT
-    items: Channel | None = None  # without one, a generator's result is a list
+    items: Channel | None = None  # without one, a generator's result is `listed`
+    listed: list[Any] = dataclasses.field(default_factory=list)
     encode_item: Callable[[Any], bytes] = bytes
     context: dict[str, Any] = dataclasses.field(default_factory=dict)
     values: str = ""  # in a run, the script's entry that it needs
@@ -57,7 +59,18 @@ class Work:
 
     def settle(self, value: Any, error: BaseException | None) -> None:
         self.may_repeat = isinstance(error, self.policy.retry_on)
-        self.outcome = self.encode(value, error)
+        try:
+            self.outcome = self.encode(value, error)
+        except Exception as failure:  # noqa: BLE001
+            self.outcome = self.encode(None, failure)
+
+    def add_item(self, item: Any) -> None:
+        if self.items is not None:
+            self.items.put(data := self.encode_item(item), len(data))
+        elif len(self.listed) < _MAX_ITEMS:
+            self.listed.append(item)
+        else:
+            raise ValueError(f"a generator's result has up to {_MAX_ITEMS} items; use its method stream")
 
     def end(self) -> None:
         self.ended.set()

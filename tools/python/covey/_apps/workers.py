@@ -1,7 +1,6 @@
 """Runs a replica's calls: in order of arrival, in batches where a method takes them, and at most `concurrency` at a time."""
 
 import collections
-import functools
 import os
 import queue
 import signal
@@ -17,7 +16,7 @@ from . import context, host
 from .deadlines import CLEANUP_S, Deadlines
 from .execution import CANCEL_SIGNAL, Execution, Loop
 from .host import report_failure
-from .instances import Choice, Instances
+from .instances import Instances
 from .options import STOP_GRACE_S
 from .received import Received
 from .threads import start_thread
@@ -27,8 +26,8 @@ _ANSWER_S = 5  # for the last outcomes to reach their callers
 _LAST_CALLS_S = 20  # of STOP_GRACE_S
 
 
-def report_replacement(cuda_error: str) -> None:
-    warn(f"this replica is replaced, because it cannot use CUDA after {cuda_error}")
+def report_replacement(cause: str) -> None:
+    warn(f"this replica is replaced, because {cause}")
 
 
 class Workers:
@@ -74,18 +73,18 @@ class Workers:
             self._on_fatal_error(name)
 
     def _on_fatal_error(self, name: str) -> None:
-        self._replace(lambda: report_replacement(name))
+        self._replace(f"it cannot use CUDA after {name}")
 
     def _on_stuck(self, execution: Execution) -> None:
-        execution.is_stuck, name = True, execution.batch[0].handler.name
-        self._replace(lambda: warn(f"this replica is replaced, because {name} still runs {CLEANUP_S} s after its timeout"))
+        execution.is_stuck = True
+        self._replace(f"{execution.batch[0].handler.name} still runs {CLEANUP_S} s after its timeout")
 
-    def _replace(self, report: Callable[[], None]) -> None:
+    def _replace(self, cause: str) -> None:
         with self._changed:
             if self._is_spoiled:
                 return
             self._is_spoiled = True
-            report()
+            report_replacement(cause)
             self._retire()
             self._refuse_waiting()
         threading.Thread(target=self._stop_when_idle, daemon=True).start()
@@ -226,30 +225,25 @@ class Workers:
     def _run(self, execution: Execution) -> list[Work]:
         """Returns the calls that their timeout has not ended."""
         batch, first = execution.batch, execution.batch[0]
+
+        def construct(kind: type) -> Any:
+            with self._deadlines.limit(execution, self._start_timeout, f"the constructor of {kind.__name__}", "start_timeout"):
+                return execution.call(kind, first.instance.args, first.instance.kwargs)
+
+        def invoke(function: Callable[..., Any]) -> list[Any]:
+            with self._deadlines.limit(execution, first.policy.timeout, first.handler.name, "timeout"):
+                return execution.results_of(function)
+
         try:
             if self._received is not None:
                 self._received.use(first.values)
             with context.running(first.context, (host.this.app, host.this.capacity, execution.id), self._concurrency == 1):
                 if self.instances is None:
-                    values = self._invoke(execution, first.handler.function)
+                    values = invoke(first.handler.function)
                 else:
-                    with self.instances.using(first.instance, functools.partial(self._construct, execution)) as instance:
-                        values = self._invoke(execution, getattr(instance, first.handler.name))
+                    with self.instances.using(first.instance.key, construct) as instance:
+                        values = invoke(getattr(instance, first.handler.name))
         except BaseException as error:  # noqa: BLE001
             self._check_gpus(has_failed=True)
             return execution.settle([None] * len(batch), error, is_void=self.is_stopping or first.is_cancelled)
         return execution.settle(values, None, is_void=execution.is_interrupted)  # it may have caught that, and done only a part of its work
-
-    def _construct(self, execution: Execution, kind: type, choice: Choice) -> Any:
-        self._deadlines.add(execution, self._start_timeout, f"the constructor of {kind.__name__}", "start_timeout")
-        try:
-            return execution.construct(kind, choice)
-        finally:
-            self._deadlines.remove(execution)
-
-    def _invoke(self, execution: Execution, function: Callable[..., Any]) -> list[Any]:
-        self._deadlines.add(execution, execution.batch[0].policy.timeout, execution.batch[0].handler.name, "timeout")
-        try:
-            return execution.results_of(function)
-        finally:
-            self._deadlines.remove(execution)
