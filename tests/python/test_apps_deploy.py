@@ -60,7 +60,7 @@ def test_a_deployment_replaces_all_functions_or_none():
     assert [each["build"] for each in apps().values()] == [1, 1]
     errors = deploy(app(2, body="1 / 0"), code=1).stderr
     assert "peerd: app.py:9: Second: " in errors and 'File "app.py", line 12, in __init__' in errors
-    assert errors.count("ZeroDivisionError") == 1
+    assert errors.count("ZeroDivisionError") - errors.count("its last line: ZeroDivisionError") == 1  # a slow start's progress has it too
     assert "Rolled back: pair.first. The previous build of each is now that of this failed deployment" in errors
     assert covey.lookup("pair", "first").call() == covey.lookup("pair", "Second.version").call() == 1
     with pytest.raises(covey.CodeMismatchError, match="no function third, only Second, first"):
