@@ -99,6 +99,31 @@ def test_a_map_spreads_over_replicas_which_end_with_their_script(tmp_path):
     until(lambda: not apps())
 
 
+@pytest.mark.usefixtures("cluster")
+def test_a_function_does_not_call_a_deployment_in_place_of_the_scripts_other_run():
+    text = """
+        import covey
+        front, back = covey.App("front"), covey.App("back")
+
+        @back.function()
+        def price(number):
+            return 2 * number
+
+        @front.function()
+        def quote(number):
+            return price.call(number)
+
+        back.deploy() if __name__ == "__main__" else None
+        with front.run():
+            import pytest
+            with back.run():
+                assert quote(1) == 2
+                pytest.raises(covey.Error, quote.call, 1).match("price belongs to another `app.run..` than its caller; put both")
+            assert quote.call(1) == 2
+    """
+    script(text)
+
+
 def plain(number):
     return number
 

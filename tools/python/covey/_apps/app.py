@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, ParamSpec, Protocol, TypeVar, overload
 
 from .._exceptions import Error
+from . import host
 from .app_state import replica_prefixes
 from .cluster import shared_cluster
 from .digest import digest_of
@@ -110,6 +111,9 @@ class Definition:
         if prefix is None:
             advice = f"call it inside `with app.run():`, or find the deployed one with covey.lookup({self.app.name!r}, ...)"
             raise Error(f"{self.name} is not running; {advice}", "shut_down")
+        if self.app.name in host.this.other_runs:  # the call would reach the deployment, whose code may differ
+            advice = f"put both functions in one covey.App, or find the deployed one with covey.lookup({self.app.name!r}, ...)"
+            raise Error(f"{self.name} belongs to another `app.run()` than its caller; {advice}", "bad_argument")
         if self.deployed_name != self.name:
             raise Error(f"only the script of `app.run()` can give {self.name} other replicas; define a second function", "bad_argument")
         return route_to(f"{prefix}.{self.name}")

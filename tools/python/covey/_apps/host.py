@@ -8,7 +8,7 @@ import socket
 import struct
 import threading
 import time
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 from .._control_errors import CommitError, error_for
@@ -29,6 +29,7 @@ class Replica:
     app: str = ""  # its app of peerd
     capacity: int = 0  # the calls or batches that all replicas of that can run at a time
     run_prefix: str = ""  # what the names of its run's apps start with; empty in a deployment
+    other_runs: Sequence[str] = ()  # the other apps that the script of its run is running
     volumes: set[str] | None = None
     followed_volumes: set[str] = dataclasses.field(default_factory=set)  # those with `:ro` and without a version
     loaded_at: float = dataclasses.field(default_factory=time.time)  # when it has got their files

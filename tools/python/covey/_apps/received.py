@@ -28,6 +28,7 @@ class Entry(NamedTuple):
     environment: _environment.Variables
     arguments: list[str]
     secrets: Mapping[str, str]
+    other_runs: list[str]
 
 
 def _fetch(keys: tuple[str, ...], title: str) -> Any:
@@ -72,7 +73,7 @@ class Received:
     @staticmethod
     def _set_process(entry: Entry) -> None:
         _environment.apply(entry.environment)
-        sys.argv[1:] = entry.arguments
+        sys.argv[1:], host.this.other_runs = entry.arguments, entry.other_runs
 
     def use(self, key: str) -> None:
         """Each thread calls it, because libraries keep some settings for each."""

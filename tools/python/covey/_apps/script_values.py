@@ -23,6 +23,7 @@ from typing import TYPE_CHECKING, Any
 from .. import _environment
 from .._control import Client
 from .._exceptions import Error, ResourceError
+from .app_state import running_apps
 from .loading import main_name
 from .received import Entry
 from .sources import RUNTIME, root_of
@@ -61,8 +62,11 @@ class Values:
         imported = self.imported.get(place, [])
         return imported is not None and imported != fingerprint_of(self.reach.variables[place].value, self.folders, main_name())
 
+    def _other_runs(self) -> list[str]:
+        return [each for each in list(running_apps) if each != self.definition.app.name]
+
     def is_current(self) -> bool:
-        return self._process == (os.environ._data, sys.argv) and self.reach.is_current()  # type: ignore[attr-defined]
+        return self._process == (os.environ._data, sys.argv, self._other_runs()) and self.reach.is_current()  # type: ignore[attr-defined]
 
     def _reach(self) -> Reach:
         return Reach(self.definition.value, self._given)
@@ -78,7 +82,7 @@ class Values:
         return True
 
     def entry(self, store: Store) -> Entry:
-        self._process, self.reach = (os.environ._data.copy(), sys.argv[:]), self._reach()  # type: ignore[attr-defined]
+        self._process, self.reach = (os.environ._data.copy(), sys.argv[:], self._other_runs()), self._reach()  # type: ignore[attr-defined]
         changes = {}
         for place, now in self.reach.variables.items():
             before, keys = self._known.get(place, (None, ()))
@@ -88,7 +92,7 @@ class Values:
                 keys = store.keep(dump_change(now.value, has_same_type), now.title)
             self._known[place] = now, keys
             changes.update({place: (now.title, keys)} if keys else {})
-        return Entry(changes, self.environment(), [str(each) for each in sys.argv[1:]], self._secrets)
+        return Entry(changes, self.environment(), [str(each) for each in sys.argv[1:]], self._secrets, self._other_runs())
 
     def import_anew(self, others: Sequence[Values]) -> list[dict[Place, Any]]:
         """Returns the fingerprints for each of `others`, from a process that has only what a replica has of the script."""
