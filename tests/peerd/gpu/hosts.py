@@ -296,6 +296,22 @@ def tcp():
     check_cause("modprobe ib_uverbs", admin)
 
 
+def slingshot():
+    """libcxi opens /dev/cxiN, and the provider takes its network and service from SLINGSHOT_ variables (fi_cxi(7))."""
+    Path("/sys/class/cxi/cxi0").mkdir(parents=True)
+    for name in ("cxi0", "cxi_sbl"):
+        write(f"/dev/{name}", "", 0o666)
+    os.environ["SLINGSHOT_VNIS"] = "234"
+    cluster = Cluster("--gpus", "2", machines=2)
+    admin, alice = cluster.admin, cluster.add("alice")
+    assert alice("submit", "sh", "-c", "echo /dev/cxi* $SLINGSHOT_VNIS") == "/dev/cxi0 234\n"
+    assert "although this one has RDMA (cxi0)" in doctor(admin, "--daemons")["one NCCL"]
+    check_cause("libnccl-net.so for Slingshot", alice)
+    check_cause("FI_PROVIDER leaves out cxi", admin, "--env", "FI_PROVIDER=tcp")
+    Path("/dev/cxi0").chmod(0o600)
+    check_cause("may not open /dev/cxi0", alice)
+
+
 def main():
     fake_host.hide_hardware()
     globals()[sys.argv[1]]()

@@ -13,6 +13,11 @@ namespace peerd {
 
 namespace {
 
+/// libcxi opens /dev/cxiN. The other devices with that prefix serve administrators.
+bool is_slingshot_device(const std::string& name) {
+    return name.size() > 3 && name.starts_with("cxi") && name.find_first_not_of("0123456789", 3) == std::string::npos;
+}
+
 void confine_program(program& what, const confinement_options& how) {
     what.confined = how.identity;
     const bool is_in_image = what.image && what.image->has_base;
@@ -23,7 +28,7 @@ void confine_program(program& what, const confinement_options& how) {
     if (how.shared_memory) what.mounts["/dev/shm"] = {launching::mount_kind::writable, how.shared_memory->path() + "/shm"};
     const bool has_gpus = !what.gpus.value_or("").empty();
     for (const std::string& name : covey::detail::images::names_in("/dev")) {
-        if (name == "infiniband" || (has_gpus && name.starts_with("nvidia")))
+        if (name == "infiniband" || is_slingshot_device(name) || (has_gpus && name.starts_with("nvidia")))
             what.mounts["/dev/" + name] = {launching::mount_kind::devices, "/dev/" + name};
     }
     // The program cannot see the daemon's descriptors, so its variables name its own copies.

@@ -31,7 +31,7 @@ daemon.wait()
 """
 # Scripts share the daemon, so its replicas must not see the variables of whichever has started it.
 _KEPT = ("PATH", "HOME", "USER", "LANG", "TMPDIR", "LD_LIBRARY_PATH", "CUDA_VISIBLE_DEVICES", "CUDA_DEVICE_ORDER", "COVEY_MEMBERSHIP")
-_NETWORK_PREFIXES = ("NCCL_", "OFI_NCCL_", "FI_", "UCX_", "RDMAV_", "IBV_", "MLX5_")  # as is_network_setting in covey::process
+_NETWORK_PREFIXES = ("NCCL_", "OFI_NCCL_", "FI_", "UCX_", "RDMAV_", "IBV_", "MLX5_", "SLINGSHOT_")  # as is_network_setting in covey::process
 _KEPT_PREFIXES = ("LC_", "XDG_", "SSL_CERT_", "HF_HUB_", "HF_HOME", "HF_ENDPOINT", *_NETWORK_PREFIXES)
 _KEPT_SUFFIXES = ("_PROXY", "_CA_BUNDLE")
 

@@ -250,7 +250,7 @@ private:
 launch derive_launch(const launch_request& wanted, const host_facts& host) { return derivation(wanted, host).finish(); }
 
 bool is_network_setting(std::string_view name) {
-    constexpr std::array prefixes{"NCCL_", "OFI_NCCL_", "FI_", "UCX_", "RDMAV_", "IBV_", "MLX5_"};
+    constexpr std::array prefixes{"NCCL_", "OFI_NCCL_", "FI_", "UCX_", "RDMAV_", "IBV_", "MLX5_", "SLINGSHOT_"};
     return std::ranges::any_of(prefixes, [name](const char* each) { return name.starts_with(each); });
 }
 
