@@ -187,6 +187,7 @@
 #include <covey/object/impl/bringing.ipp>
 #include <covey/object/impl/budget.ipp>
 #include <covey/object/impl/buffer.ipp>
+#include <covey/object/impl/carried.ipp>
 #include <covey/object/impl/carrier.ipp>
 #include <covey/object/impl/content.ipp>
 #include <covey/object/impl/copies.ipp>

@@ -93,9 +93,9 @@ TEST_CASE("the peers of a host take the cards of one network in turn", "[fabric]
     for (int i = 0; i < 4; ++i) taken.insert(ports.emplace_back(automatic).description());
     CHECK(taken.count("verbs;ofi_rxm on mlx5_0, 127.0.0.1") == 2);
     CHECK(taken.count("verbs;ofi_rxm on mlx5_1, 127.0.0.1") == 2);
-    CHECK(detail::share_subnet("127.0.0.1", "127.0.9.9"));
-    CHECK_FALSE(detail::share_subnet("127.0.0.1", "128.0.0.1"));
-    CHECK_FALSE(detail::share_subnet("127.0.0.1", ""));
+    CHECK(detail::subnet("127.0.0.1").contains("127.0.9.9"));
+    CHECK_FALSE(detail::subnet("127.0.0.1").contains("128.0.0.1"));
+    CHECK_FALSE(detail::subnet("127.0.0.1").contains(""));
 }
 
 TEST_CASE("two ports share a cxi card, which refuses immediates by name", "[fabric]") {
@@ -164,42 +164,40 @@ private:
 };
 
 // Source: vrb_mr_cache_add_region in libfabric's prov/verbs/src/verbs_mr.c.
-TEST_CASE("a host that needs the registration cache avoids verbs, and says why", "[fabric]") {
+TEST_CASE("a host that needs the registration cache prefers another provider to verbs, and says why", "[fabric]") {
     fake_cards::host host({verbs, {"opx", "hfi1_0"}});
     const fabric_setting monitor("FI_MR_CACHE_MONITOR", nullptr);
     host.has_hfi1_driver = true;
-    const port opened;
-    CHECK(opened.provider() == "opx");
-    CHECK_THAT(opened.open_errors(), Contains("FI_MR_CACHE_MONITOR=disabled"));
+    CHECK(port({.provider = {}, .address = {}, .allow_unenforced_access = GENERATE(false, true)}).provider() == "opx");
     const std::vector<fabric::provider> listed = fabric::providers();
     CHECK_THAT(listed.at(0).refused, Contains("registration cache"));
 }
 
-TEST_CASE("verbs with its cache is refused for a peer's own choice, and opens with a warning for the user's", "[fabric]") {
-    fake_cards::host host({verbs});
-    const fabric_setting monitor("FI_MR_CACHE_MONITOR", nullptr);
-    host.has_hfi1_driver = true;
-    fabric::port_options options{.provider = {}, .address = {}, .device = {}, .hardware_only = true};
-    CHECK_THROWS_WITH(port(options).provider(), Contains("registration cache is on"));
-    options.device = "mlx5_0";
-    const captured_errors errors;
-    const port named(options);
-    CHECK(named.provider() == "verbs;ofi_rxm");
-    CHECK_THAT(errors.text(), Contains("registration cache is on"));
+TEST_CASE("a provider that lets others write to read-only regions opens only with the flag", "[fabric]") {
+    const bool is_efa = GENERATE(false, true);
+    fake_cards::host host({is_efa ? fake_cards::card{"efa", "card", "fabric", false, 204} : verbs, {"tcp;ofi_rxm", "lo"}});
+    const fabric_setting monitor("FI_MR_CACHE_MONITOR", is_efa ? "disabled" : "userfaultfd");
+    for (const std::string& device : {std::string(), host.cards[0].device}) {
+        CHECK_THROWS_WITH(port({.provider = {}, .address = {}, .device = device}).provider(),
+                          Contains(is_efa ? "before libfabric 2.5" : "registration cache") && Contains("--covey-allow-unencrypted-rdma"));
+    }
+    const fabric_setting flag("COVEY_ALLOW_UNENCRYPTED_RDMA", "1");
+    CHECK_THROWS_AS(port({.provider = {}, .address = {}, .allow_unenforced_access = false}).provider(), error);
+    const port a, b;
+    memory there(8), here(8, std::byte{7}), mapped(8);
+    const auto shared = a.share_read_only(there), mine = b.share(here, access::none);
+    finish(b.write(mine, shared->where()));  // what the flag accepts
+    host.read_only = mapped.data();
+    if (is_efa) CHECK_THROWS_WITH(a.share_read_only(mapped), Contains("pins all memory for writing"));
 }
 
-TEST_CASE("the user's settings of the registration cache keep verbs, with a warning if the cache is on", "[fabric]") {
-    const std::string value = GENERATE("userfaultfd", "disabled", "0");
-    CAPTURE(value);
+TEST_CASE("either setting that turns the registration cache off keeps verbs", "[fabric]") {
+    const std::string value = GENERATE("disabled", "0");
     fake_cards::host host({verbs, {"opx", "hfi1_0"}});
     const fabric_setting monitor("FI_MR_CACHE_MONITOR", nullptr);
     host.has_hfi1_driver = true;
     const fabric_setting chosen(value == "0" ? "FI_MR_CACHE_MAX_COUNT" : "FI_MR_CACHE_MONITOR", value.c_str());
-    const captured_errors errors;
-    const port opened;
-    CHECK(opened.provider() == "verbs;ofi_rxm");
-    const bool has_warned = errors.text().find("registration cache is on") != std::string::npos;
-    CHECK(has_warned == (value == "userfaultfd"));
+    CHECK(port().provider() == "verbs;ofi_rxm");
 }
 
 // Source: fi_rxm(7), "Known issues".
@@ -283,6 +281,12 @@ TEST_CASE("large objects use a card by default, and with a key only if that is a
     check_fallback(transfer(keyed), "not_allowed", "--covey-allow-unencrypted-rdma");
     keyed.allow_unencrypted_rdma = true;
     CHECK(transfer(keyed).reads == 2);
+}
+
+TEST_CASE("objects use EFA before libfabric 2.5 only with the flag, even without a key", "[fabric][object]") {
+    const fake_cards::host host({fake_cards::card{"efa", "card", "fabric", false, 204}});
+    check_fallback(transfer({}), "open_failed", "--covey-allow-unencrypted-rdma");
+    CHECK(transfer({.allow_unencrypted_rdma = true}).reads == 2);
 }
 
 TEST_CASE("objects arrive without RDMA, and the statistics say why", "[fabric][object]") {

@@ -12,6 +12,7 @@
 #include <map>
 #include <memory>
 #include <mutex>
+#include <set>
 #include <string_view>
 #include <utility>
 
@@ -24,11 +25,18 @@ decltype(glob) real_glob __asm__("__real_glob"), fake_glob __asm__("__wrap_glob"
 namespace {
 
 host* g_host = nullptr;
-const card* g_opening = nullptr;
 std::unique_ptr<fi_info, void (*)(fi_info*)> g_tcp{nullptr, fi_freeinfo};
 
 std::mutex g_mutex;
-std::map<const fid_ep*, int> g_generations;  // when each was opened
+struct endpoint {
+    int generation = 0;  // when it was opened
+    std::size_t card = 0;
+    bool has_event_queue = false;
+    std::size_t lost_reads = 0;
+    std::set<const fid*> regions{};  // bound to it
+};
+std::map<const fid*, endpoint> g_endpoints;
+std::map<const fid*, std::size_t> g_domains;  // their cards
 struct delayed_reads {
     std::deque<fi_cq_data_entry> entries;
     std::chrono::steady_clock::time_point next{};
@@ -51,15 +59,34 @@ void replace(Table*& table, Change change) {
     table = &copy;
 }
 
+std::size_t card_index(const fid* domain) {
+    const std::lock_guard lock(g_mutex);
+    return g_domains.at(domain);
+}
+
 void rename(char*& field, const std::string& name) { std::free(std::exchange(field, ::strdup(name.c_str()))); }
 
 ssize_t read(fid_ep* ep, void* to, std::size_t bytes, void* descriptor, fi_addr_t from, std::uint64_t at, std::uint64_t key,
              void* context) {
     if (g_host->in_flight >= g_host->queue_size) return -FI_EAGAIN;
-    if (g_host->loses_reads) return 0;
-    if (const std::lock_guard lock(g_mutex); g_generations.at(ep) != g_host->generation) ++key;
+    std::size_t card = 0;
+    {
+        const std::lock_guard lock(g_mutex);
+        endpoint& own = g_endpoints.at(&ep->fid);
+        card = own.card;
+        if (std::cmp_equal(card, g_host->failing_card.load())) return -FI_EIO;
+        if (g_host->fails_handshakes) ++(own.has_event_queue ? g_host->unread_events : g_host->aborts);
+        if (g_host->loses_reads || g_host->fails_handshakes || std::cmp_equal(card, g_host->silent_card.load())) {
+            ++own.lost_reads;
+            return 0;
+        }
+        if (own.generation != g_host->generation) ++key;
+    }
     const ssize_t outcome = g_real<fi_ops_rma>->read(ep, to, bytes, descriptor, from, at, key, context);
-    if (outcome == 0) ++g_host->in_flight;
+    if (outcome == 0) {
+        ++g_host->in_flight;
+        g_host->read_bytes.at(card) += bytes;
+    }
     g_host->last_read_bytes = bytes;
     return outcome;
 }
@@ -93,10 +120,59 @@ ssize_t read_completions(fid_cq* cq, void* entries, std::size_t count) {
 
 int close_region(fid* region) {
     --g_host->regions;
+    {
+        const std::lock_guard lock(g_mutex);
+        for (auto& [ep, each] : g_endpoints) each.regions.erase(region);
+    }
     return g_real<fi_ops, fid_mr>->close(region);
 }
 
+int bind_region(fid* region, fid* ep, std::uint64_t) {
+    const std::lock_guard lock(g_mutex);
+    g_endpoints.at(ep).regions.insert(region);
+    return 0;
+}
+
+int bind_to_endpoint(fid* ep, fid* other, std::uint64_t flags) {
+    if (other->fclass != FI_CLASS_EQ) return g_real<fi_ops, fid_ep>->bind(ep, other, flags);
+    const std::lock_guard lock(g_mutex);
+    g_endpoints.at(ep).has_event_queue = true;
+    return 0;
+}
+
+int open_event_queue(fid_fabric* fabric, fi_eq_attr* attributes, fid_eq** made, void* context) {
+    if (const int outcome = g_real<fi_ops_fabric>->eq_open(fabric, attributes, made, context)) return outcome;
+    replace((*made)->ops, [](fi_ops_eq& t) {
+        t.read = [](fid_eq*, std::uint32_t*, void*, std::size_t, std::uint64_t) -> ssize_t {
+            return g_host->unread_events > 0 ? -FI_EAVAIL : -FI_EAGAIN;
+        };
+        t.readerr = [](fid_eq*, fi_eq_err_entry*, std::uint64_t) -> ssize_t {
+            const std::lock_guard lock(g_mutex);
+            if (g_host->unread_events == 0) return -FI_EAGAIN;
+            --g_host->unread_events;
+            return sizeof(fi_eq_err_entry);
+        };
+    });
+    return 0;
+}
+
+int open_address_table(fid_domain* domain, fi_av_attr* attributes, fid_av** made, void* context) {
+    if (const int outcome = g_real<fi_ops_domain>->av_open(domain, attributes, made, context)) return outcome;
+    replace((*made)->ops, [](fi_ops_av& t) {
+        t.remove = [](fid_av*, fi_addr_t*, std::size_t, std::uint64_t) {
+            ++g_host->removed_addresses;
+            return 0;
+        };
+    });
+    return 0;
+}
+
 int close_endpoint(fid* ep) {
+    {
+        const std::lock_guard lock(g_mutex);
+        if (g_host->refuses_to_close || !g_endpoints.at(ep).regions.empty()) return -FI_EBUSY;
+        g_endpoints.erase(ep);
+    }
     --g_host->open_endpoints;
     return g_real<fi_ops, fid_ep>->close(ep);
 }
@@ -107,51 +183,92 @@ int register_memory(fid* domain, const void* memory, std::size_t bytes, std::uin
     if (memory == g_host->read_only && (access & (FI_READ | FI_REMOTE_WRITE)) != 0) return -FI_EFAULT;
     const char* const monitor = std::getenv("FI_MR_CACHE_MONITOR");
     if (monitor == nullptr || std::string_view(monitor) != "disabled") access |= FI_REMOTE_READ | FI_REMOTE_WRITE;  // the cache of verbs
+    if (const card& own = g_host->cards[card_index(domain)]; own.provider == "efa" && own.libfabric_version < 205) {
+        if (memory == g_host->read_only) return -FI_EFAULT;
+        access |= FI_REMOTE_READ | FI_REMOTE_WRITE;
+    }
     if (const int outcome = g_real<fi_ops_mr>->reg(domain, memory, bytes, access, offset, key, flags, made, context)) return outcome;
     ++g_host->regions;
-    replace<fid_mr>((*made)->fid.ops, [](fi_ops& t) { t.close = close_region; });
+    replace<fid_mr>((*made)->fid.ops, [](fi_ops& t) {
+        t.close = close_region;
+        t.bind = bind_region;
+        t.control = [](fid*, int, void*) { return 0; };  // fi_mr_enable
+    });
     return 0;
 }
 
 int open_queue(fid_domain* domain, fi_cq_attr* attributes, fid_cq** made, void* context) {
-    if (g_opening->provider == "efa" && attributes->wait_obj != FI_WAIT_NONE) return -FI_ENOSYS;
+    const card& own = g_host->cards[card_index(&domain->fid)];
+    if (own.provider == "efa" && attributes->wait_obj != FI_WAIT_NONE) return -FI_ENOSYS;
     if (const int outcome = g_real<fi_ops_domain>->cq_open(domain, attributes, made, context)) return outcome;
     const std::lock_guard lock(g_mutex);
     g_delayed.erase(*made);  // of an earlier queue at this address
     replace((*made)->ops, [](fi_ops_cq& t) { t.read = read_completions; });
-    if (g_opening->provider == "opx") replace((*made)->fid.ops, [](fi_ops& t) { t.control = [](fid*, int, void*) { return -FI_ENOSYS; }; });
+    if (own.provider == "opx") replace((*made)->fid.ops, [](fi_ops& t) { t.control = [](fid*, int, void*) { return -FI_ENOSYS; }; });
     return 0;
 }
 
 int open_endpoint(fid_domain* domain, fi_info*, fid_ep** made, void* context) {
-    if (g_opening->is_broken) return -FI_ENODEV;
-    if (g_opening->provider == "cxi" && g_host->named_services > 1) return -FI_EADDRINUSE;
+    const std::size_t index = card_index(&domain->fid);
+    if (g_host->cards[index].is_broken) return -FI_ENODEV;
+    if (g_host->cards[index].provider == "cxi" && g_host->named_services > 1) return -FI_EADDRINUSE;
     if (const int outcome = g_real<fi_ops_domain>->endpoint(domain, g_tcp.get(), made, context)) return outcome;
     replace((*made)->rma, [](fi_ops_rma& t) { t.read = read; });
-    replace<fid_ep>((*made)->fid.ops, [](fi_ops& t) { t.close = close_endpoint; });
+    replace<fid_ep>((*made)->fid.ops, [](fi_ops& t) {
+        t.close = close_endpoint;
+        t.bind = bind_to_endpoint;
+    });
     ++g_host->open_endpoints;
     const std::lock_guard lock(g_mutex);
-    g_generations[*made] = g_host->generation;
+    g_endpoints[&(*made)->fid] = {.generation = g_host->generation, .card = index};
     return 0;
 }
 
 int open_domain(fid_fabric* fabric, fi_info* info, fid_domain** made, void* context) {
-    for (const card& each : g_host->cards) {
-        if (each.device == info->domain_attr->name) g_opening = &each;
-    }
     if (const int outcome = g_real<fi_ops_fabric>->domain(fabric, g_tcp.get(), made, context)) return outcome;
     replace((*made)->ops, [](fi_ops_domain& t) {
+        t.av_open = open_address_table;
         t.cq_open = open_queue;
         t.endpoint = open_endpoint;
     });
     replace((*made)->mr, [](fi_ops_mr& t) { t.reg = register_memory; });
+    const auto own = std::ranges::find(g_host->cards, std::string(info->domain_attr->name), &card::device);
+    const std::lock_guard lock(g_mutex);
+    g_domains[&(*made)->fid] = static_cast<std::size_t>(own - g_host->cards.begin());
     return 0;
+}
+
+/// fi_freeinfo closes the description of a card.
+fid_nic* describe_link(std::size_t bits_per_second) {
+    static fi_ops operations = [] {
+        fi_ops all{};
+        all.size = sizeof all;
+        all.close = [](fid*) { return 0; };
+        return all;
+    }();
+    static std::map<std::size_t, std::pair<fid_nic, fi_link_attr>> known;
+    const std::lock_guard lock(g_mutex);
+    auto& [nic, link] = known[bits_per_second];
+    nic.fid.ops = &operations;
+    nic.link_attr = &link;
+    link.speed = bits_per_second;
+    return &nic;
 }
 
 }  // namespace
 
 host::host(std::vector<card> installed) : cards(std::move(installed)) { g_host = this; }
-host::~host() { g_host = nullptr; }
+host::~host() {
+    g_host = nullptr;
+    g_endpoints.clear();
+}
+
+std::size_t host::pending_writes() const {
+    const std::lock_guard lock(g_mutex);
+    std::size_t count = 0;
+    for (const auto& [ep, each] : g_endpoints) count += each.lost_reads;
+    return count;
+}
 
 int fake_getinfo(std::uint32_t version, const char* node, const char* service, std::uint64_t flags, const fi_info* hints, fi_info** found) {
     if (g_host == nullptr) return real_getinfo(version, node, service, flags, hints, found);
@@ -171,6 +288,9 @@ int fake_getinfo(std::uint32_t version, const char* node, const char* service, s
         rename(info->fabric_attr->prov_name, each.provider);
         rename(info->fabric_attr->name, each.fabric);
         rename(info->domain_attr->name, each.device);
+        info->fabric_attr->prov_version = FI_VERSION(each.libfabric_version, 0);
+        if (each.provider == "cxi") info->domain_attr->mr_mode |= FI_MR_ENDPOINT;
+        if (each.bits_per_second != 0) info->nic = describe_link(each.bits_per_second);
         found = &info->next;
     }
     return g_host->cards.empty() ? -FI_ENODATA : 0;
@@ -179,7 +299,10 @@ int fake_getinfo(std::uint32_t version, const char* node, const char* service, s
 int fake_fabric(fi_fabric_attr* attributes, fid_fabric** made, void* context) {
     if (g_host == nullptr) return real_fabric(attributes, made, context);
     if (const int outcome = real_fabric(g_tcp->fabric_attr, made, context)) return outcome;
-    replace((*made)->ops, [](fi_ops_fabric& t) { t.domain = open_domain; });
+    replace((*made)->ops, [](fi_ops_fabric& t) {
+        t.domain = open_domain;
+        t.eq_open = open_event_queue;
+    });
     return 0;
 }
 

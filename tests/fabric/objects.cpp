@@ -65,7 +65,7 @@ TEST_CASE("objects come over a fabric, whole or not at all", "[fabric][object]")
             right += one && other;
         }
         CHECK(right == tries);
-        CHECK(by->read_well == 2 * tries);
+        CHECK(by->read_well == 4 * tries);  // two objects of two runs each
         g_made.release();
     }
     carrier::set(nullptr);

@@ -14,6 +14,7 @@
 #include <cluster/process.hpp>
 
 #include <csignal>
+#include <future>
 #include <sstream>
 #include <thread>
 
@@ -42,7 +43,9 @@ bool eventually(Condition holds, duration limit = covey_test::limit(30s)) {
 }
 
 struct two_ports {
-    fake_cards::host host{one_card()};
+    explicit two_ports(const char* provider = "verbs;ofi_rxm") : host({fake_cards::card{provider, "card"}}) {}
+
+    fake_cards::host host;
     memory there = memory(20 * mib, std::byte{7}), here = memory(20 * mib);
     port holder, reader;
     std::shared_ptr<const fabric::region> shared = holder.share(there, access::read), mine = reader.share(here, access::none);
@@ -81,7 +84,7 @@ TEST_CASE("a read with a wrong key does not fail the read beside it", "[fabric]"
 }
 
 TEST_CASE("a stalled read times out and releases its memory, and the next one works", "[fabric]") {
-    two_ports p;
+    two_ports p(GENERATE("verbs;ofi_rxm", "efa"));
     finish(p.reader.read(p.shared->where().part(0, 8), p.mine));
     auto target = std::make_shared<memory>(mib);
     const std::weak_ptr<memory> watched = target;
@@ -94,6 +97,62 @@ TEST_CASE("a stalled read times out and releases its memory, and the next one wo
     p.host.loses_reads = false;
     finish(p.reader.read(p.shared->where(), p.mine));
     CHECK((p.here == p.there));
+}
+
+/// Starts a read of 1 MiB into new memory, which `watched` follows.
+std::future<void> start_read(const port& reader, const fabric::region& from, std::weak_ptr<memory>& watched) {
+    const auto target = std::make_shared<memory>(mib);
+    watched = target;
+    return std::async(std::launch::async, finish, reader.read(from.where().part(0, mib), reader.share(*target, access::none, target)));
+}
+
+// Sources: efa_base_ep_write_eq_error and efa_rdm_peer_destruct in libfabric.
+TEST_CASE("on EFA, an unreachable holder neither aborts the reader nor keeps its memory", "[fabric]") {
+    two_ports p("efa");
+    p.host.fails_handshakes = true;
+    std::weak_ptr<memory> watched;
+    std::future<void> reading = start_read(p.reader, *p.shared, watched);
+    CHECK(eventually([&] { return p.host.pending_writes() == 1 && p.host.unread_events == 0; }));
+    CHECK(p.host.aborts == 0);
+    p.reader.forget(p.shared->where().address);
+    CHECK_THROWS_WITH(reading.get(), Contains("is gone"));
+    CHECK(eventually([&] { return watched.expired(); }));
+    CHECK(p.host.pending_writes() == 0);
+    CHECK(p.host.removed_addresses == 0);
+}
+
+// Source: fi_av(3), fi_av_remove.
+TEST_CASE("an address is not removed while a read from it is in flight", "[fabric]") {
+    two_ports p("cxi");
+    p.host.holds_reads = true;
+    std::weak_ptr<memory> watched;
+    std::future<void> reading = start_read(p.reader, *p.shared, watched);
+    CHECK(eventually([&] { return p.host.in_flight == 1; }));
+    p.reader.forget(p.shared->where().address);
+    CHECK_THROWS_WITH(reading.get(), Contains("is gone"));
+    p.host.holds_reads = false;
+    CHECK(eventually([&] { return watched.expired(); }));
+    CHECK(p.host.removed_addresses == 0);
+}
+
+TEST_CASE("on cxi, a port closes its regions and then its endpoint, or else keeps the memory of running reads", "[fabric]") {
+    const bool is_refused = GENERATE(false, true);
+    two_ports p("cxi");
+    auto reader = std::make_unique<port>();
+    const auto kept = reader->share(p.here, access::read);
+    const std::uint64_t key = kept->where().key;
+    p.host.loses_reads = true;
+    std::weak_ptr<memory> watched;
+    std::future<void> reading = start_read(*reader, *p.shared, watched);
+    CHECK(eventually([&] { return p.host.pending_writes() == 1; }));
+    p.host.refuses_to_close = is_refused;
+    reader = nullptr;
+    p.host.refuses_to_close = false;
+    CHECK_THROWS_WITH(reading.get(), Contains("was closed"));
+    CHECK(p.host.regions == 2);  // of the other ports
+    CHECK(p.host.open_endpoints == (is_refused ? 3 : 2));
+    CHECK(watched.expired() == !is_refused);
+    CHECK(kept->where().key == key);
 }
 
 TEST_CASE("a half-received read survives being given up, and the end of its port", "[fabric]") {
@@ -119,6 +178,14 @@ TEST_CASE("a half-received read survives being given up, and the end of its port
             CHECK(e.code() == errc::timed_out);
         }
     }
+    std::weak_ptr<memory> watched;
+    {
+        const auto target = std::make_shared<memory>(mib);
+        watched = target;
+        CHECK_THROWS_AS(finish(self->read(where.part(0, mib), self->share(*target, access::none, target), 0, {.stall_timeout = 200ms})),
+                        error);
+    }
+    CHECK(eventually([&] { return watched.expired(); }));
     self->forget(where.address);
     CHECK_THROWS_WITH(finish(self->read(where, mine)), Contains("given up") || Contains("is gone"));
     self = nullptr;

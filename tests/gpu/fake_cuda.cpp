@@ -307,7 +307,7 @@ static int show_range(void* descriptor, unsigned long long first, std::size_t by
     const auto block = r.blocks.upper_bound(at);
     const bool is_allocated = block != r.blocks.begin() && at + bytes <= std::prev(block)->first + std::prev(block)->second;
     if (!is_allocated || first % 4096 != 0 || bytes % 4096 != 0 || type != 1 || flags != 0) return cudaErrorInvalidValue;
-    const int fd = open(("/proc/self/fd/" + std::to_string(r.memory.file)).c_str(), O_RDONLY | O_CLOEXEC);
+    const int fd = open(("/proc/self/fd/" + std::to_string(r.memory.file)).c_str(), O_RDWR | O_CLOEXEC);
     lseek(fd, at - r.memory.outside, SEEK_SET);
     *static_cast<int*>(descriptor) = fd;
     return cudaSuccess;

@@ -19,8 +19,10 @@ def limited(soft_kib, hard_kib=None):
     return ["prlimit", f"--memlock={soft_kib << 10}:{(hard_kib or soft_kib) << 10}", *NOBODY]
 
 
-def run_cases(peers, cases, wrapper=()):
+def run_cases(peers, cases, wrapper=(), has_both_cards=False):
     choose_card = '[ "${COVEY_ROLE:-}" = serve ] && card=rxe1 || card=rxe0; COVEY_RDMA_DEVICE=$card exec "$0" "$@"'
+    if has_both_cards:
+        choose_card = 'exec "$0" "$@"'
     command = [*wrapper, PEERD, "run", "-n", str(peers), "--max-restarts", "0", "/bin/sh", "-c", choose_card, PROGRAM, *cases]
     result = subprocess.run(command, cwd="/tmp", stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False)
     print(result.stdout, end="")
@@ -58,6 +60,9 @@ def inside():
     print(version, end="")
     assert ("libfabric: 2." in version) == bool(sys.argv[2:])
     run_cases(3, ["objects", "direct", "collectives", "cancel", "loss", "slow", "outage", "killed"])
+    run_cases(3, ["broadcast", "ranges", "killed_relay"])
+    run_cases(2, ["card_down"], has_both_cards=True)
+    subprocess.run(["ip", "-batch", "-"], input="link set card0 up\nroute add default dev card0 table 10\n", text=True, check=True)
     run_cases(2, ["locked_memory", "outage"], ["prlimit", f"--memlock={8 << 20}", "setpriv", "--bounding-set=-ipc_lock"])
     doctor()
 

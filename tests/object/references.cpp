@@ -263,6 +263,12 @@ TEST_CASE("readers make a tree in which nobody gives to more than two", "[object
     CHECK_FALSE(all.source_for(reader, everybody));
 }
 
+TEST_CASE("readers form chains of a bounded length before anybody gives to two", "[object][spread]") {
+    spread all(owner);
+    for (std::uint64_t i = 0; i < 8; ++i) CHECK(all.source_for(peer_id{10 + i}, {}, 4) == (i % 4 == 0 ? owner : peer_id{9 + i}));
+    CHECK(all.source_for(peer_id{18}, {}, 4) == peer_id{10});
+}
+
 TEST_CASE("readers never wait for each other in a cycle, even if releases arrive late", "[object][references]") {
     for (unsigned seed = 1; seed <= 50; ++seed) {
         CAPTURE(seed);
@@ -274,7 +280,7 @@ TEST_CASE("readers never wait for each other in a cycle, even if releases arrive
             if (random() % 3 == 0) tree.remove(any_reader());  // it keeps reading
             const peer_id reader = any_reader();
             const std::vector<peer_id> failed{reads_from[reader] != owner ? reads_from[reader] : peer_id{}, any_reader()};
-            peer_id at = reads_from[reader] = tree.source_for(reader, failed);
+            peer_id at = reads_from[reader] = tree.source_for(reader, failed, seed % 4);
             while (at != owner && at != reader) at = reads_from.at(at);
             REQUIRE(at == owner);
         }

@@ -4,6 +4,7 @@
 #include <covey/fabric/port.hpp>
 
 #include <memory>
+#include <vector>
 
 namespace covey::fabric {
 
@@ -11,6 +12,9 @@ namespace covey::fabric {
 /// Called once, before there are objects. Null: no longer.
 /// A program that links covey::fabric needs this only to choose the port itself, which also allows unencrypted transfers.
 void carry_objects(std::shared_ptr<const port> over);
+/// The same with several ports of one provider, which share each large transfer. Throws errc::bad_argument for a null port, or for
+/// different providers.
+void carry_objects(std::vector<std::shared_ptr<const port>> over);
 
 }  // namespace covey::fabric
 

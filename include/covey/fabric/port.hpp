@@ -4,11 +4,13 @@
 #include <covey/core/bytes.hpp>
 #include <covey/core/device_memory.hpp>
 #include <covey/core/time.hpp>
+#include <covey/fabric/provider.hpp>
 #include <covey/task/task.hpp>
 
 #include <cstddef>
 #include <cstdint>
 #include <memory>
+#include <optional>
 #include <span>
 #include <string>
 #include <vector>
@@ -61,6 +63,9 @@ struct port_options {
         address;  ///< of this machine, to listen on; empty: that of the hardware, and of TCP loopback, for who reaches a port needs but a key
     std::string device{};        ///< the card, as `peerd fabric` lists it; empty: the first that opens
     bool hardware_only = false;  ///< throw instead of using TCP when no card opens
+    /// Accepts a provider that lets others write to read-only regions: efa before libfabric 2.5, and verbs with its registration cache.
+    /// Unset: as COVEY_ALLOW_UNENCRYPTED_RDMA says.
+    std::optional<bool> allow_unenforced_access{};
 };
 
 /// When a read gives up. Neither limit ends a slow read that makes progress.
@@ -89,6 +94,8 @@ public:
     bool is_hardware() const noexcept;
     /// Its name, device and address.
     const std::string& description() const noexcept;
+    /// Returns its entry of `providers()`.
+    const fabric::provider& card() const noexcept;
     /// Returns the errors of preferred providers and cards that did not open; empty if the first choice did.
     const std::string& open_errors() const noexcept;
 

@@ -14,7 +14,7 @@ namespace covey::gpu {
 
 /// `std::string why = co_await gpu::why_not_direct();`. A null carrier stands for the peer's default transport.
 ///
-/// Empty: other machines read objects in arenas of this process straight from its GPUs. Otherwise why they do not, and get them by way of the host. The first
+/// Empty: cards read objects in arenas of this process, and write fetched objects to its GPUs. Otherwise why both go by way of the host. The first
 /// await for a carrier tries it with 64 KiB, the others give what came of that.
 task<std::string> why_not_direct(std::shared_ptr<carrier> by = carrier::of_process());
 

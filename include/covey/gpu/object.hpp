@@ -24,7 +24,7 @@ task<object<std::vector<T>>> put(gpu::buffer<T> value, put_options options = {})
 namespace gpu {
 
 /// `gpu::constant_buffer<float> w = co_await gpu::get(weights, s.on());  s.launch(kernel, blocks, threads, w, ...)`: the elements of an object on this device, wherever
-/// they are. They come in parts by way of pinned memory: out of a device, over the network and into this one at the same time; the host keeps none of it. All who have the
+/// they are. Without GPUDirect they come in parts by way of pinned memory: out of a device, over the network and into this one at the same time; the host keeps none of it. All who have the
 /// object on this device share one copy. Throws as object::get, and errc::overloaded where the device has no room.
 template <class T>
     requires covey::detail::object_form<std::vector<T>>::is_range

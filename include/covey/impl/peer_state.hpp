@@ -134,7 +134,7 @@ struct peer::state final : net::link_events {
 
         detail::rdma_setup rdma;
         if (config.role != member_role::observer && dynamic_cast<asio_environment*>(&env) != nullptr)  // a simulated peer has no card
-            rdma = detail::open_rdma(env, config.rdma_device, config.allow_unencrypted_rdma || (ring.empty() && !certificate));
+            rdma = detail::open_rdma(env, config.rdma_device, config.allow_unencrypted_rdma, !ring.empty() || certificate);
 
         // One port for both: with port 0, TCP picks one that UDP may not get.
         for (int tries = 8;; --tries) {

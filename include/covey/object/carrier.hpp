@@ -5,6 +5,7 @@
 #include <covey/task/task.hpp>
 
 #include <cstddef>
+#include <cstdint>
 #include <memory>
 #include <span>
 #include <string>
@@ -36,6 +37,16 @@ public:
     /// Fills `to` with what was shared, from its beginning. `keeper` is to be kept until nothing is written there any more, even if nobody awaits this
     /// by then. Throws `error`.
     virtual task<void> read(std::vector<std::byte> where, std::span<std::byte> to, std::shared_ptr<const void> keeper) = 0;
+
+    /// Some of the shared bytes, and their destination.
+    struct slice {
+        std::uint64_t offset = 0;
+        std::span<std::byte> to;
+    };
+    /// Fills every slice, as `read` does. If `device` is not null, the slices lie in that memory, and it stays valid during the await.
+    /// The default uses `read`, through a copy where necessary, and throws for a device.
+    virtual task<void> read_slices(std::vector<std::byte> where, std::vector<slice> slices, const device_memory* device,
+                                   std::shared_ptr<const void> keeper);
 
     /// That of this process; null: none.
     static std::shared_ptr<carrier> of_process();

@@ -1,8 +1,12 @@
-// Cases for two Soft-RoCE cards, which tests/guest/rdma.py runs: `fabric_verbs CASE...`. The main peer uses rxe0, and the others rxe1.
+// Cases for two Soft-RoCE cards, which tests/guest/rdma.py runs: `fabric_verbs CASE...`. The main peer mostly uses rxe0, and the others rxe1.
 #include <covey/covey.hpp>
 #include <covey/fabric/port.hpp>
 #include <covey/group/cpu_group.hpp>
+#include <covey/object/range.hpp>
 
+#include <net/if.h>
+#include <sys/ioctl.h>
+#include <sys/socket.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -200,7 +204,30 @@ task<void> outage_case(const cluster& c) {
     co_await require_rdma(c, mib);
 }
 
+peer_id third_of(const cluster& c) {
+    return *std::find_if(c.all.begin(), c.all.end(), [&](peer_id each) { return each != c.me && each != c.other; });
+}
+
+/// libfabric's own buffers stay, so `before` is from after the first connections.
+task<void> require_unpinned(peer_id who, std::size_t before) {
+    for (const auto start = steady::now();;) {
+        const std::size_t now = co_await remote(on(who), fn<pinned_bytes>);
+        if (now < before + mib) co_return;
+        require(steady::now() - start < 30s, "nothing stays pinned, but " + std::to_string((now - before) >> 10) + " KiB do");
+        co_await schedule_after(200ms);
+    }
+}
+
 int process_id() { return ::getpid(); }
+task<void> kill_midway(int victim, std::size_t pinned) {
+    co_await wait_for_read(pinned);
+    ::kill(victim, SIGKILL);
+}
+task<void> keep(blob made) {
+    static blob kept;
+    kept = made;
+    co_await made.get();
+}
 
 /// Ends the other peer, so it must be the last case.
 task<void> killed_case(const cluster& c) {
@@ -214,18 +241,99 @@ task<void> killed_case(const cluster& c) {
         made = co_await remote(on(c.other), fn<make>, size, std::uint64_t{1}, 1U);
         if (c.self.rdma_statistics().reads == reads) break;  // or else this peer has fetched the replica
     }
-    const auto kill_midway = [](int victim, std::size_t pinned) -> task<void> {
-        co_await wait_for_read(pinned + size / 2);
-        ::kill(victim, SIGKILL);
-    };
     const std::uint64_t failures = c.self.rdma_statistics().fallback_count("read_failed");
     const network_fault slow("rate 15mbit");
-    task<void> killing = kill_midway(process, pinned_bytes());
+    const std::size_t here = pinned_bytes();
+    task<void> killing = kill_midway(process, here + size / 2);
     co_await when_all(verify(made, size, 1), std::move(killing));
     require(c.self.rdma_statistics().fallback_count("read_failed") > failures, "the holder died during the read");
-    const auto survivor = std::find_if(c.all.begin(), c.all.end(), [&](peer_id each) { return each != c.me && each != c.other; });
-    const bool used_rdma = co_await transfer(c, *survivor, c.me, mib);
+    const bool used_rdma = co_await transfer(c, third_of(c), c.me, mib);
     require(used_rdma, "RDMA from the surviving peer: " + text(c.self.rdma_statistics()));
+    co_await require_unpinned(c.me, here);
+}
+
+/// Large enough for a chain of two readers.
+constexpr std::size_t chained_size = 32 * mib + 1;
+
+task<void> broadcast_case(const cluster& c) {
+    const blob made = co_await remote(on(c.other), fn<make>, chained_size, std::uint64_t{2}, 0U);
+    co_await when_all(verify(made, chained_size, 2), remote(on(third_of(c)), fn<verify>, made, chained_size, std::uint64_t{2}));
+    for (const peer_id each : {c.me, third_of(c)}) {
+        const rdma_statistics counted = co_await c.self.rdma_statistics_of(each);
+        require(counted.reads != 0 && counted.fallbacks.empty(), "no fallback: " + text(counted));
+    }
+}
+
+task<void> ranges_case(const cluster& c) {
+    constexpr std::size_t size = 8 * mib, count = 60, each = 50'001;
+    co_await require_rdma(c, mib);
+    const std::size_t here = pinned_bytes(), there = co_await remote(on(c.other), fn<pinned_bytes>);
+    const std::uint64_t reads = c.self.rdma_statistics().reads;
+    const blob made = co_await remote(on(c.other), fn<make>, size, std::uint64_t{3}, 0U);
+    std::vector<bytes> buffers(count, bytes(each));
+    std::vector<object_range> ranges;
+    ranges.reserve(count);
+    for (std::size_t i = 0; i < count; ++i) ranges.push_back({i * 7 % count * (size / count), buffers[i]});
+    co_await read_ranges(made, ranges);
+    const bytes all = pattern(size, 3);
+    for (const object_range& range : ranges) require(std::memcmp(range.to.data(), &all[range.offset], each) == 0, "a range is intact");
+    require(c.self.rdma_statistics().reads == reads + 1, "the ranges use RDMA: " + text(c.self.rdma_statistics()));
+    co_await require_unpinned(c.me, here);
+    co_await require_unpinned(c.other, there);
+}
+
+/// Ends the other peer, so it must be the last case.
+task<void> killed_relay_case(const cluster& c) {
+    const peer_id holder = third_of(c);
+    for (const peer_id reader : {c.me, c.other}) co_await transfer(c, holder, reader, mib);
+    co_await require_rdma(c, mib);
+    const std::size_t here = pinned_bytes(), there = co_await remote(on(holder), fn<pinned_bytes>);
+    const int process = co_await remote(on(c.other), fn<process_id>);
+    const blob made = co_await remote(on(holder), fn<make>, chained_size, std::uint64_t{4}, 0U);
+    co_await remote(on(c.other), fn<keep>, made);
+    const rdma_statistics before = c.self.rdma_statistics();
+    {
+        const network_fault slow("rate 100mbit");
+        task<void> killing = kill_midway(process, here + 8 * mib);
+        co_await when_all(verify(made, chained_size, 4), std::move(killing));
+    }
+    const rdma_statistics after = c.self.rdma_statistics();
+    note(text(after));
+    require(after.reads == before.reads + 1, "the holder delivers the rest over RDMA");
+    co_await require_unpinned(c.me, here);
+    co_await require_unpinned(holder, there);
+}
+
+std::uint64_t sent_packets(const std::string& card) {
+    std::uint64_t count = 0;
+    std::ifstream("/sys/class/infiniband/" + card + "/ports/1/hw_counters/sent_pkts") >> count;
+    return count;
+}
+
+/// Both peers have both cards. It takes one down for good, so it must be the last case.
+task<void> card_down_case(const cluster& c) {
+    constexpr std::size_t size = 40 * mib;
+    const std::uint64_t first = sent_packets("rxe0"), second = sent_packets("rxe1");
+    co_await require_rdma(c, 4 * mib);
+    require(sent_packets("rxe0") > first + 1000 && sent_packets("rxe1") > second + 1000, "each card carries a half");
+    const std::size_t here = pinned_bytes(), there = co_await remote(on(c.other), fn<pinned_bytes>);
+    const std::uint64_t reads = c.self.rdma_statistics().reads;
+    const blob made = co_await remote(on(c.other), fn<make>, size, std::uint64_t{5}, 0U);
+    const auto take_down = [](const peer& self, std::uint64_t reads_before) -> task<void> {
+        for (const std::uint64_t start = sent_packets("rxe0"); sent_packets("rxe0") < start + 500;) co_await schedule_after(1ms);
+        ifreq request{};
+        std::strcpy(request.ifr_name, "card0");
+        const detail::descriptor socket(::socket(AF_INET, SOCK_DGRAM, 0));
+        require(::ioctl(socket.get(), SIOCSIFFLAGS, &request) == 0, "the card goes down");
+        require(self.rdma_statistics().reads == reads_before, "the transfer is still running");
+    };
+    const std::uint64_t survivor = sent_packets("rxe1");
+    co_await when_all(take_down(c.self, reads), verify(made, size, 5));
+    const rdma_statistics counted = c.self.rdma_statistics();
+    require(counted.reads == reads + 1 && counted.fallbacks.empty(), "the other card finishes: " + text(counted));
+    require(sent_packets("rxe1") - survivor > size / 4096 * 6 / 10, "it carries more than its half");
+    co_await require_unpinned(c.me, here);
+    co_await require_unpinned(c.other, there);
 }
 
 /// For a limit of 8 MiB.
@@ -338,9 +446,11 @@ task<void> direct_case(const cluster& c) {
 
 task<int> run_cases(peer& self) {
     const std::map<std::string, task<void> (*)(const cluster&)> cases{
-        {"objects", objects_case}, {"direct", direct_case}, {"collectives", collectives_case},
-        {"cancel", cancel_case},   {"loss", loss_case},     {"slow", slow_case},
-        {"outage", outage_case},   {"killed", killed_case}, {"locked_memory", locked_memory_case}};
+        {"objects", objects_case},     {"direct", direct_case}, {"collectives", collectives_case},
+        {"cancel", cancel_case},       {"loss", loss_case},     {"slow", slow_case},
+        {"outage", outage_case},       {"killed", killed_case}, {"locked_memory", locked_memory_case},
+        {"broadcast", broadcast_case}, {"ranges", ranges_case}, {"killed_relay", killed_relay_case},
+        {"card_down", card_down_case}};
     const char* const peers = std::getenv("COVEY_PEERS");  // NOLINT(concurrency-mt-unsafe)
     require(peers != nullptr, "peerd run starts this program");
     co_await self.wait_for_members(std::stoul(peers), 120s);

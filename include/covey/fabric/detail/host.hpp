@@ -1,12 +1,15 @@
 // What the host offers for RDMA, found without starting libfabric.
 #pragma once
 
+#include <covey/core/detail/setting_text.hpp>
+
 #include <glob.h>
 #include <linux/capability.h>
 #include <sys/resource.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <array>
 #include <cstddef>
 #include <cstdint>
@@ -43,6 +46,17 @@ inline std::string read_kernel_file(const std::string& path) {
 }
 
 inline bool has_rdma_card() noexcept { return any_path_matches("/sys/class/infiniband/*") || any_path_matches("/sys/class/cxi/*"); }
+
+/// Splits the value of COVEY_RDMA_DEVICE at its commas.
+inline std::vector<std::string> listed_cards(const std::string& list) {
+    std::vector<std::string> cards;
+    for (std::size_t at = 0; at < list.size();) {
+        const std::size_t end = std::min(list.find(',', at), list.size());
+        if (const std::string_view card = trim(std::string_view(list).substr(at, end - at)); !card.empty()) cards.emplace_back(card);
+        at = end + 1;
+    }
+    return cards;
+}
 
 /// The efa and opx providers need libfabric's memory monitor for internal buffers.
 inline bool needs_memory_monitor() noexcept {

@@ -8,8 +8,6 @@
 namespace covey::detail {
 
 inline constexpr const char* cache_monitor_variable = "FI_MR_CACHE_MONITOR";
-inline constexpr const char* verbs_cache_problem =
-    "its registration cache is on, which lets others write to every region, even a closed one; set FI_MR_CACHE_MONITOR=disabled";
 
 /// Returns true unless the environment turns the cache off.
 inline bool has_registration_cache() noexcept {
@@ -18,8 +16,5 @@ inline bool has_registration_cache() noexcept {
     const char* const count = std::getenv("FI_MR_CACHE_MAX_COUNT");
     return count == nullptr || std::string_view(count) != "0";
 }
-
-/// Returns true if the cache is on, and the user has not chosen a monitor. covey leaves it so for efa and opx.
-inline bool has_default_registration_cache() noexcept { return std::getenv(cache_monitor_variable) == nullptr && has_registration_cache(); }
 
 }  // namespace covey::detail

@@ -11,12 +11,18 @@
 
 #include <algorithm>
 #include <atomic>
-#include <cstdio>
 #include <mutex>
 #include <thread>
+#include <tuple>
 #include <utility>
 
 namespace covey::fabric {
+
+/// Lower is better: hardware, then enforced access rights, then the provider's rank, then the faster link.
+inline std::tuple<bool, bool, std::size_t, std::uint64_t> preference_of(const fi_info& info) {
+    const provider p = describe(info);
+    return {p.name == "tcp;ofi_rxm", !why_access_is_unenforced(info).empty(), rank_of(p.name), ~p.bits_per_second};
+}
 
 /// Returns the entries that match the options, best first. Throws errc::unreachable if there is none.
 inline std::vector<const fi_info*> candidates_of(const fi_info* all, const port_options& options) {
@@ -29,7 +35,7 @@ inline std::vector<const fi_info*> candidates_of(const fi_info* all, const port_
         const bool is_named = !options.address.empty() || !options.device.empty();
         if (p.name == "tcp;ofi_rxm" && (options.hardware_only || (!is_named && p.address != "127.0.0.1"))) continue;
         if (p.refused.empty()) {
-            const auto is_worse = [&](const fi_info* other) { return rank_of(other->fabric_attr->prov_name) > rank_of(p.name); };
+            const auto is_worse = [own = preference_of(*each)](const fi_info* other) { return preference_of(*other) > own; };
             candidates.insert(std::find_if(candidates.begin(), candidates.end(), is_worse), each);
         } else if (!options.hardware_only && refused.find(p.name) == std::string::npos) {
             refused += detail::concat({"; ", p.name, " ", p.refused});
@@ -55,8 +61,8 @@ inline void take_turns(std::vector<const fi_info*>& candidates, detail::card_tic
     std::vector<const fi_info*> entries{candidates.front()};
     for (const fi_info* each : candidates) {
         const provider p = describe(*each);
-        if (p.name != best.name || std::find(cards.begin(), cards.end(), p.device) != cards.end()) continue;
-        if (std::string_view(fabric_of(each)) != fabric_of(entries.front()) || !detail::share_subnet(best.address, p.address)) continue;
+        if (!detail::are_alike(best, p) || std::find(cards.begin(), cards.end(), p.device) != cards.end()) continue;
+        if (std::string_view(fabric_of(each)) != fabric_of(entries.front()) || !detail::subnet(best.address).contains(p.address)) continue;
         cards.push_back(p.device);
         entries.push_back(each);
     }
@@ -65,39 +71,31 @@ inline void take_turns(std::vector<const fi_info*>& candidates, detail::card_tic
     std::rotate(candidates.begin(), chosen, chosen + 1);
 }
 
-/// Returns true if verbs must not open, because of its registration cache. It still opens if the user has chosen a monitor, or if no
-/// other hardware matches a port or a card that the user has asked for.
-inline bool avoids_verbs(const std::vector<const fi_info*>& candidates, const port_options& options) {
-    if (!detail::has_default_registration_cache()) return false;
-    if (options.hardware_only && options.provider.empty() && options.device.empty()) return true;
-    for (const fi_info* each : candidates) {
-        const std::string_view name = each->fabric_attr->prov_name;
-        if (name != "verbs;ofi_rxm" && name != "tcp;ofi_rxm") return true;
-    }
-    return false;
-}
-
 COVEY_INLINE void port::state::open(const port_options& options) {
     infos = find_infos(options.provider, options.address);
     std::vector<const fi_info*> candidates = candidates_of(infos.get(), options);
     if (options.hardware_only && options.device.empty()) take_turns(candidates, ticket);
+    const bool may_be_unenforced = options.allow_unenforced_access.value_or(environment_allows_unenforced_access());
+    bool has_refused = false;
     for (const fi_info* each : candidates) {
         const auto p = describe(*each);
+        if (has_refused && p.name == "tcp;ofi_rxm") break;  // it would hide the refusal, and reach only this host
+        card = p;
         info = each;
         provider_name = p.name;
         description = detail::concat({p.name, " on ", p.device, p.address.empty() ? "" : ", ", p.address});
         why_no_gpus.clear();
         try {
-            if (is_verbs() && avoids_verbs(candidates, options))
-                throw error(errc::unreachable, detail::concat({"verbs;ofi_rxm is not used: ", detail::verbs_cache_problem}));
+            if (const std::string why = why_access_is_unenforced(*each); !why.empty() && !may_be_unenforced) {
+                has_refused = true;
+                throw error(errc::unreachable, detail::concat({p.name, " ", why}));
+            }
             if (!open_for_gpus(options)) open_endpoint();
         } catch (const error& e) {
             close_endpoint();
             if (open_errors.find(e.what()) == std::string::npos) open_errors += detail::concat({open_errors.empty() ? "" : "; ", e.what()});
             continue;
         }
-        if (is_verbs() && detail::has_registration_cache())
-            static_cast<void>(std::fprintf(stderr, "covey: warning: %s: %s\n", description.c_str(), detail::verbs_cache_problem));
         if (is_verbs()) max_peers = detail::rxm_max_peers();
         thread = std::thread([this] { run(); });
         ::pthread_setname_np(thread.native_handle(), "covey-fabric");
@@ -153,9 +151,9 @@ COVEY_INLINE void port::state::open_endpoint() {
     fid_domain* d = nullptr;
     check_fabric(fi_domain(f, const_cast<fi_info*>(info), &d, nullptr), description);
     domain.reset(d);
-    listener = endpoints.emplace_back(std::make_unique<port_endpoint>(d, info, description)).get();
-    has_connections = provider_name.ends_with(";ofi_rxm");
-    if (!has_connections) sender = listener;
+    listener = endpoints.emplace_back(std::make_unique<port_endpoint>(f, d, info, description)).get();
+    has_senders = provider_name.ends_with(";ofi_rxm") || provider_name == "efa";
+    if (!has_senders) sender = listener;
     std::size_t size = 256;
     own_address.resize(size);
     check_fabric(fi_getname(&listener->ep->fid, own_address.data(), &size), description);
@@ -188,6 +186,7 @@ COVEY_INLINE region::registration::~registration() {
     if (of == nullptr) return;
     const std::lock_guard mine(of->progress);
     memory.reset();
+    of->bound.erase(this);
     if (is_exposed) --of->exposed_regions;
 }
 
@@ -198,7 +197,7 @@ COVEY_INLINE region::~region() = default;
 COVEY_INLINE remote_memory region::where() const {
     const bool by_address = (m_registered->of->info->domain_attr->mr_mode & FI_MR_VIRT_ADDR) != 0;
     return {m_registered->of->own_address, by_address ? reinterpret_cast<std::uint64_t>(m_bytes.data()) : 0, m_bytes.size(),
-            fi_mr_key(m_registered->memory.get())};
+            m_registered->key};
 }
 
 /// As fi_mr_reg. The card keeps the dma-buf, whose descriptor may be closed then, as libfabric closes its own.
@@ -266,9 +265,11 @@ COVEY_INLINE std::shared_ptr<const region> port::share(std::span<std::byte> memo
         // A card cannot pin a read-only mapping for writing.
         if (outcome == -FI_EFAULT && is_writable && others != access::write)
             return share(memory, nullptr, others, std::move(keeper), false);
-        throw error(errc::out_of_memory,
-                    detail::concat({"cannot register ", memory.size(), " bytes with ", m_state->description, ": ", fi_strerror(-outcome),
-                                    " (locked memory: ", detail::describe_locked_memory(), ")"}));
+        const bool pins_for_writing = outcome == -FI_EFAULT && !why_access_is_unenforced(*m_state->info).empty();
+        const std::string hint =
+            pins_for_writing ? "this provider pins all memory for writing" : "locked memory: " + detail::describe_locked_memory();
+        throw error(errc::out_of_memory, detail::concat({"cannot register ", memory.size(), " bytes with ", m_state->description, ": ",
+                                                         fi_strerror(-outcome), " (", hint, ")"}));
     }
     auto registered = std::make_unique<region::registration>();
     registered->memory.reset(made);
@@ -278,9 +279,12 @@ COVEY_INLINE std::shared_ptr<const region> port::share(std::span<std::byte> memo
     registered->is_exposed = others != access::none;
     if (registered->is_exposed && ++m_state->exposed_regions == 1 && m_state->listener->completions_fd < 0) m_state->ring();
     if ((mode & FI_MR_ENDPOINT) != 0) {
+        const std::lock_guard mine(m_state->progress);
+        m_state->bound.insert(registered.get());
         check_fabric(fi_mr_bind(made, &m_state->listener->ep->fid, 0), "memory cannot be shared", errc::out_of_memory);
         check_fabric(fi_mr_enable(made), "memory cannot be shared", errc::out_of_memory);
     }
+    registered->key = fi_mr_key(made);
     return std::shared_ptr<const region>(new region(memory, std::move(registered)));
 }
 
@@ -291,6 +295,7 @@ COVEY_INLINE port::~port() { m_state->close(); }
 COVEY_INLINE const std::string& port::provider() const noexcept { return m_state->provider_name; }
 COVEY_INLINE bool port::is_hardware() const noexcept { return m_state->provider_name != "tcp;ofi_rxm"; }
 COVEY_INLINE const std::string& port::description() const noexcept { return m_state->description; }
+COVEY_INLINE const provider& port::card() const noexcept { return m_state->card; }
 COVEY_INLINE const std::string& port::open_errors() const noexcept { return m_state->open_errors; }
 COVEY_INLINE const std::string& port::why_no_gpus() const noexcept { return m_state->why_no_gpus; }
 

@@ -10,6 +10,7 @@
 #include <cstdint>
 #include <map>
 #include <memory>
+#include <optional>
 #include <string_view>
 #include <vector>
 
@@ -42,14 +43,16 @@ struct route {
 
 struct port_endpoint {
     fid_handle<fid_av> addresses;
+    fid_handle<fid_eq> events;  ///< null except on efa
     fid_handle<fid_cq> completions;
     fid_handle<fid_ep> ep;
     int completions_fd = -1;  ///< -1: the provider has none, and the thread polls
     std::map<std::vector<std::byte>, route> routes;
     std::size_t in_flight = 0;  ///< pieces
+    std::optional<std::chrono::steady_clock::time_point> unawaited_since;
 
     /// Throws errc::unreachable with `what` in the message.
-    port_endpoint(fid_domain* domain, const fi_info* info, std::string_view what) {
+    port_endpoint(fid_fabric* fabric, fid_domain* domain, const fi_info* info, std::string_view what) {
         fi_av_attr table{};
         table.type = FI_AV_TABLE;
         fid_av* a = nullptr;
@@ -70,13 +73,32 @@ struct port_endpoint {
         ep.reset(e);
         check_fabric(fi_ep_bind(e, &a->fid, 0), what);
         check_fabric(fi_ep_bind(e, &c->fid, FI_TRANSMIT | FI_RECV), what);
+        // efa reports a failed handshake as an event, and aborts without a queue. Source: efa_base_ep_write_eq_error in libfabric.
+        if (std::string_view(info->fabric_attr->prov_name) == "efa") {
+            fi_eq_attr attributes{};
+            fid_eq* opened = nullptr;
+            check_fabric(fi_eq_open(fabric, &attributes, &opened, nullptr), what);
+            events.reset(opened);
+            check_fabric(fi_ep_bind(e, &opened->fid, 0), what);
+        }
         check_fabric(fi_enable(e), what);
         if (!can_wait || fi_control(&c->fid, FI_GETWAIT, &completions_fd) != 0) completions_fd = -1;  // opx accepts FI_WAIT_FD but has none
     }
 
+    /// Events name no operation, so the transfers that they concern end by their timeouts or by `forget`.
+    void discard_events() const noexcept {
+        if (events == nullptr) return;
+        std::uint32_t kind = 0;
+        fi_eq_entry entry{};
+        while (fi_eq_read(events.get(), &kind, &entry, sizeof entry, 0) == -FI_EAVAIL) {
+            fi_eq_err_entry failure{};
+            if (fi_eq_readerr(events.get(), &failure, 0) <= 0) return;
+        }
+    }
+
     /// Returns null if libfabric rejects the address.
     route* route_to(const std::vector<std::byte>& address) {
-        if (const auto known = routes.find(address); known != routes.end() && known->second.to != FI_ADDR_UNSPEC) return &known->second;
+        if (const auto known = routes.find(address); known != routes.end()) return &known->second;
         fi_addr_t to = FI_ADDR_UNSPEC;
         if (fi_av_insert(addresses.get(), address.data(), 1, &to, 0, nullptr) != 1) return nullptr;
         route& added = routes[address];

@@ -17,7 +17,7 @@ COVEY_INLINE route* port::state::route_for(transfer& t) {
     if (sender == nullptr && endpoints.size() >= max_endpoints) sender = endpoints.back().get();  // all still wait for silent processes
     if (sender == nullptr) {
         try {
-            sender = endpoints.emplace_back(std::make_unique<port_endpoint>(domain.get(), info, "cannot open an endpoint")).get();
+            sender = endpoints.emplace_back(std::make_unique<port_endpoint>(fabric.get(), domain.get(), info, description)).get();
         } catch (const error& e) {
             fail(t, errc::link_lost, e.what() + locked_memory_hint());
             return nullptr;
@@ -44,7 +44,7 @@ COVEY_INLINE bool port::state::is_connected(const std::vector<std::byte>& addres
 
 /// Later pieces leave from a new endpoint. Those in flight may finish.
 COVEY_INLINE void port::state::retire(const port_endpoint* failed) noexcept {
-    if (has_connections && sender == failed) sender = nullptr;
+    if (has_senders && sender == failed) sender = nullptr;
 }
 
 /// The tcp provider of libfabric 1.17 crashes if a connection is closed in the middle of a read.
@@ -52,28 +52,35 @@ COVEY_INLINE bool port::state::may_close(const port_endpoint& which) const noexc
     return which.in_flight == 0 || provider_name != "tcp;ofi_rxm" || FI_MAJOR(info->fabric_attr->prov_version) >= 118;
 }
 
-/// Afterwards nothing reads or writes local memory. A sender that cannot be closed is left open, and does nothing without progress calls.
-COVEY_INLINE void port::state::close_senders() {
-    static std::mutex abandoned_mutex;
-    static auto& abandoned = *new std::vector<std::unique_ptr<port_endpoint>>;
+/// Ends all access to local memory. Returns false if the provider refuses, so that transfers may still be running.
+COVEY_INLINE bool port::state::close_all() {
     sender = nullptr;
     for (; endpoints.size() > 1; endpoints.pop_back()) {
-        if (may_close(*endpoints.back())) continue;
-        const std::lock_guard lock(abandoned_mutex);
-        abandoned.push_back(std::move(endpoints.back()));
+        if (!may_close(*endpoints.back())) abandon(std::move(endpoints.back()));
     }
+    for (region::registration* each : bound) each->memory.reset();  // fi_mr(3) requires them to be closed first
+    if (fi_close(&listener->ep.release()->fid) == 0) return true;
+    abandon(std::move(endpoints.front()));
+    return false;
 }
 
 /// Closes the retired endpoints whose pieces nobody awaits. Returns true if it closed any.
 COVEY_INLINE bool port::state::close_retired() {
+    constexpr std::chrono::seconds grace(1);  // for the pieces of an endpoint that cannot be closed yet
     const std::size_t before = endpoints.size();
     for (auto at = endpoints.begin() + 1; at != endpoints.end();) {
-        const port_endpoint* const retired = at->get();
+        port_endpoint* const retired = at->get();
         const auto is_there = [retired](const transfer::piece& p) { return p.via != nullptr && p.via->from == retired; };
         const auto awaits = [&](const std::shared_ptr<transfer>& t) {
             return t->is_awaited() && std::any_of(t->pieces.begin(), t->pieces.end(), is_there);
         };
-        if (retired == sender || !may_close(*retired) || std::any_of(running.begin(), running.end(), awaits)) {
+        if (retired == sender || std::any_of(running.begin(), running.end(), awaits)) {
+            retired->unawaited_since.reset();
+        } else if (!retired->unawaited_since) {
+            retired->unawaited_since = transfer::clock::now();
+        }
+        const bool can_close = may_close(*retired);
+        if (!retired->unawaited_since || (!can_close && transfer::clock::now() < *retired->unawaited_since + grace)) {
             ++at;
             continue;
         }
@@ -83,6 +90,7 @@ COVEY_INLINE bool port::state::close_retired() {
             }
         }
         COVEY_ASSERT(retired->in_flight == 0);
+        if (!can_close) abandon(std::move(*at));
         at = endpoints.erase(at);  // stops all access to their regions, which the caller releases later
     }
     return endpoints.size() != before;
@@ -100,11 +108,11 @@ COVEY_INLINE void port::state::give_up(const std::vector<std::byte>& address) {
     }
     if (sender == nullptr) return;
     const auto found = sender->routes.find(address);
-    if (found == sender->routes.end() || found->second.to == FI_ADDR_UNSPEC) return;
-    if (has_connections) return retire(sender);
+    if (found == sender->routes.end()) return;
+    if (has_senders) return retire(sender);
+    if (found->second.in_flight != 0) return;  // fi_av(3) leaves their outcome undefined
     fi_av_remove(sender->addresses.get(), &found->second.to, 1, 0);
-    found->second.to = FI_ADDR_UNSPEC;
-    if (found->second.in_flight == 0) sender->routes.erase(found);
+    sender->routes.erase(found);
 }
 
 /// Fails the transfers whose destination has completed nothing for their `stall_timeout`. Counts ticks instead of time, so that a pause of

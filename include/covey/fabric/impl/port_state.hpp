@@ -32,6 +32,7 @@ struct region::registration {
     std::shared_ptr<port::state> of;
     std::shared_ptr<const void> keeper;
     fid_handle<fid_mr> memory;
+    std::uint64_t key = 0;
     bool is_writable = true;
     bool is_exposed = false;  // counted in `exposed_regions`
 
@@ -113,6 +114,14 @@ private:
     std::mutex m_next, m_now;
 };
 
+/// Keeps what cannot be closed or released until the process ends. A tcp endpoint does nothing without progress calls.
+inline void abandon(std::shared_ptr<const void> resource) {
+    static std::mutex mutex;
+    static auto& all = *new std::vector<std::shared_ptr<const void>>;
+    const std::lock_guard lock(mutex);
+    all.push_back(std::move(resource));
+}
+
 // ---- the port
 
 struct port::state {
@@ -120,12 +129,14 @@ struct port::state {
     const fi_info* info = nullptr;
     std::string provider_name, description, open_errors;
     std::string why_no_gpus;
+    covey::fabric::provider card;
     fid_handle<fid_fabric> fabric;
     fid_handle<fid_domain> domain;
     std::vector<std::unique_ptr<port_endpoint>> endpoints;  // needs `progress`; the listener is first
     port_endpoint* listener = nullptr;                      // other ports connect to it
     std::vector<std::byte> own_address;
-    bool has_connections = false;  // the provider is ofi_rxm, so transfers leave from replaceable endpoints
+    bool has_senders = false;               // transfers leave from replaceable endpoints
+    std::set<region::registration*> bound;  // to the listener, with FI_MR_ENDPOINT; needs `progress`
     std::atomic<std::size_t> exposed_regions{0};
     detail::descriptor bell{::eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK)};
 
@@ -188,7 +199,7 @@ struct port::state {
     bool is_connected(const std::vector<std::byte>& address) const;
     void retire(const port_endpoint* failed) noexcept;
     bool may_close(const port_endpoint& which) const noexcept;
-    void close_senders();
+    bool close_all();
     bool close_retired();
     void give_up(const std::vector<std::byte>& address);
     void watch_stalls();

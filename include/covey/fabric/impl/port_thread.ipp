@@ -30,8 +30,9 @@ COVEY_INLINE void port::state::run() noexcept {
     while (work(ended)) ended.clear();  // with their regions, whose end takes a turn of its own
     {
         const std::lock_guard mine(progress);
-        close_senders();
-        listener->ep.reset();  // nothing reads or writes the memory any more
+        if (!close_all()) {
+            for (const std::shared_ptr<transfer>& t : running) abandon(t);
+        }
         const std::lock_guard lock(mutex);
         is_closed = true;
         ended.insert(ended.end(), fresh.begin(), fresh.end());
@@ -83,7 +84,7 @@ COVEY_INLINE bool port::state::work(std::vector<std::shared_ptr<transfer>>& ende
                 needs_ticks |= each.get() != listener && each.get() != sender;  // to close it
             }
             // A completion that another thread's call produces may not wake the descriptor. Source: fi_cxi(7), "Wait Objects".
-            needs_ticks |= !has_connections;
+            needs_ticks |= !provider_name.ends_with(";ofi_rxm");
             sleep_us = has_backlog ? 1000 : needs_ticks ? tick_period / std::chrono::microseconds(1) : 0;
         }
     }
@@ -205,6 +206,7 @@ COVEY_INLINE ssize_t port::state::give(transfer& t, transfer::piece& p, const ro
 }
 
 COVEY_INLINE bool port::state::drain(const port_endpoint& from) {
+    from.discard_events();
     bool has_found = false;
     for (;;) {
         std::array<fi_cq_data_entry, 64> some{};

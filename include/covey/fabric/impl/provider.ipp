@@ -1,6 +1,7 @@
 #pragma once
 
 #include <covey/core/detail/concat.hpp>
+#include <covey/core/detail/setting_text.hpp>
 #include <covey/core/error.hpp>
 #include <covey/fabric/detail/host.hpp>
 #include <covey/fabric/detail/libfabric.hpp>
@@ -13,6 +14,7 @@
 
 #include <algorithm>
 #include <array>
+#include <charconv>
 #include <cstdlib>
 #include <memory>
 #include <mutex>
@@ -138,7 +140,31 @@ inline provider describe(const fi_info& info) {
     if (const char* const kind = info.fabric_attr->name; kind != nullptr && std::string_view(kind) == "efa-direct") p.name = kind;
     const std::size_t rank = rank_of(p.name);
     p.refused = rank < known_providers.size() ? known_providers[rank].refused : "is not known to covey";
+    if (info.nic != nullptr && info.nic->link_attr != nullptr) p.bits_per_second = info.nic->link_attr->speed;
+    // efa appends the kind of endpoint to the card's name.
+    const std::string card = p.name == "efa" ? p.device.substr(0, p.device.rfind('-')) : p.device;
+    const std::string node =
+        detail::read_kernel_file(detail::concat({"/sys/class/", p.name == "cxi" ? "cxi/" : "infiniband/", card, "/device/numa_node"}));
+    std::from_chars(node.data(), node.data() + node.size(), p.numa_node);
     return p;
+}
+
+/// Returns why others can write to this provider's read-only regions, with the remedies; empty if they cannot.
+/// Sources: registration_cache.hpp, and efa_mr_reg_impl in prov/efa/src/efa_mr.c of libfabric 2.4.
+inline std::string why_access_is_unenforced(const fi_info& info) {
+    constexpr const char* flag = ", or accept that with --covey-allow-unencrypted-rdma or COVEY_ALLOW_UNENCRYPTED_RDMA=1";
+    const std::string_view name = info.fabric_attr->prov_name;
+    if (name == "efa" && FI_MAJOR(info.fabric_attr->prov_version) < 205)
+        return detail::concat({"lets others write to read-only regions before libfabric 2.5; upgrade libfabric", flag});
+    if (name == "verbs;ofi_rxm" && detail::has_registration_cache())
+        return detail::concat(
+            {"lets others write to every region while its registration cache is on; set FI_MR_CACHE_MONITOR=disabled", flag});
+    return {};
+}
+
+inline bool environment_allows_unenforced_access() {
+    const char* const text = std::getenv("COVEY_ALLOW_UNENCRYPTED_RDMA");  // NOLINT(concurrency-mt-unsafe)
+    return text != nullptr && detail::read_switch(text).value_or(false);
 }
 
 COVEY_INLINE std::vector<provider> providers() {
@@ -146,7 +172,7 @@ COVEY_INLINE std::vector<provider> providers() {
     const info_list infos = find_infos({}, {});
     for (const fi_info* each = infos.get(); each != nullptr; each = each->next) {
         provider p = describe(*each);
-        if (p.name == "verbs;ofi_rxm" && detail::has_default_registration_cache()) p.refused = detail::verbs_cache_problem;
+        if (p.refused.empty() && !environment_allows_unenforced_access()) p.refused = why_access_is_unenforced(*each);
         const bool is_known = std::any_of(all.begin(), all.end(), [&](const provider& other) {
             return other.name == p.name && other.device == p.device && other.address == p.address;
         });

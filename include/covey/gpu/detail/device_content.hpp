@@ -33,8 +33,8 @@ class device_content final : public covey::detail::distant_content,
 public:
     /// All that is in `home` has been done.
     explicit device_content(buffer<std::byte> all);
-    /// Room for so many that are to come.
-    device_content(std::size_t bytes, device on);
+    /// Room for so many that are to come. `is_direct`: in an arena of its own if there is room for one, so that cards can write to it.
+    device_content(std::size_t bytes, device on, bool is_direct);
     device_content(const device_content&) = delete;
     device_content& operator=(const device_content&) = delete;
     ~device_content() override;
@@ -48,13 +48,14 @@ public:
 
     task<std::pair<bytes_view, std::shared_ptr<const void>>> read(std::size_t part) const override;
     void read_all(std::byte* to) const override;
-    task<carrier::shared> share(std::shared_ptr<carrier> by) const override;
+    task<carrier::shared> share(std::shared_ptr<carrier> by, std::size_t first, std::size_t bytes) const override;
 
     // For who brings it.
 
     task<void> copy_from(const device_content& other);
     bool has(std::size_t part) const noexcept override { return m_parts[part].is_set(); }
     room make_room(std::size_t part) override;
+    std::shared_ptr<const device_memory> expose(std::size_t first, std::size_t bytes) override;
     task<void> take(std::size_t part, room in) override;
     void give_up() noexcept override {}  // a late link writes to pinned memory that it keeps
     /// No more comes.

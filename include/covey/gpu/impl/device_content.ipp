@@ -5,6 +5,7 @@
 #include <covey/gpu/direct.hpp>
 #include <covey/object/detail/handle.hpp>
 #include <covey/object/detail/objects.hpp>
+#include <covey/object/detail/rdma_service.hpp>
 
 #include <algorithm>
 #include <cstring>
@@ -101,16 +102,26 @@ COVEY_INLINE device_content::device_content(buffer<std::byte> all)
     m_all.move_to(m_streams->out.state());
 }
 
-COVEY_INLINE device_content::device_content(std::size_t bytes, device on)
+inline buffer<std::byte> allocate_for_object(const stream& in, std::size_t bytes, bool is_direct) {
+    try {
+        if (is_direct) return in.allocate<std::byte>(bytes, arena(bytes, in.on()));
+    } catch (const error& e) {
+        if (e.code() != errc::overloaded) throw;  // the pool may have room, or can evict objects
+    }
+    return in.allocate<std::byte>(bytes);
+}
+
+COVEY_INLINE device_content::device_content(std::size_t bytes, device on, bool is_direct)
     : m_streams(copy_streams::of(on)),
-      m_all(m_streams->in.allocate<std::byte>(bytes)),
+      m_all(allocate_for_object(m_streams->in, bytes, is_direct)),
       m_parts(object_part::count(bytes)),
       m_arriving(m_parts.size()) {}
 
 COVEY_INLINE device_content::~device_content() {
     const bool is_of_arena = !is_pooled();
     { const buffer<std::byte> ended = std::move(m_all); }
-    if (is_of_arena) m_streams->out.state()->close();  // which has it now, and nobody may await that again
+    // That stream has it now, and nobody may await that again.
+    if (is_of_arena) (m_parts.empty() ? m_streams->out : m_streams->in).state()->close();
 }
 
 COVEY_INLINE task<std::pair<bytes_view, std::shared_ptr<const void>>> device_content::read(std::size_t part) const {
@@ -143,12 +154,26 @@ COVEY_INLINE void device_content::read_all(std::byte* to) const {
     }
 }
 
-COVEY_INLINE task<carrier::shared> device_content::share(std::shared_ptr<carrier> by) const {
+COVEY_INLINE task<carrier::shared> device_content::share(std::shared_ptr<carrier> by, std::size_t first, std::size_t bytes) const {
     if (is_pooled()) throw error(errc::gpu_failed, "GPUDirect needs memory from a gpu::arena");
     const std::string why = co_await why_not_direct(by);
     if (!why.empty()) throw error(errc::gpu_failed, why);
+    for (std::size_t i = first / object_part::most_bytes; !is_whole() && i < object_part::count(first + bytes); ++i)
+        co_await m_parts[i].wait();
+    if (m_has_failed.load(std::memory_order_acquire)) throw error(errc::object_lost, "the copy on this device was given up");
     use();
-    co_return by->share_device(show_to_cards(m_all));
+    co_return by->share_device(show_to_cards(m_all.part(first, bytes)));
+}
+
+COVEY_INLINE std::shared_ptr<const device_memory> device_content::expose(std::size_t first, std::size_t bytes) {
+    if (is_pooled()) return nullptr;
+    using both = std::pair<std::shared_ptr<const device_content>, device_memory>;
+    try {
+        const auto kept = std::make_shared<both>(shared_from_this(), show_to_cards(m_all.part(first, bytes)));
+        return {kept, &kept->second};
+    } catch (const error&) {
+        return nullptr;  // the parts come through pinned memory
+    }
 }
 
 COVEY_INLINE task<void> device_content::copy_from(const device_content& other) {
@@ -165,8 +190,9 @@ COVEY_INLINE covey::detail::part_taker::room device_content::make_room(std::size
     return {place.data(), place.owner()};
 }
 
-COVEY_INLINE task<void> device_content::take(std::size_t part, room) {
+COVEY_INLINE task<void> device_content::take(std::size_t part, room in) {
     const pinned_buffer<std::byte> from = std::move(m_arriving[part]);
+    if (in.data == nullptr) co_return m_parts[part].set();
     const view<std::byte> to = m_all.part(object_part::at(part, m_all.size()).first, from.size());
     m_streams->in.copy(to, from);
     m_streams->in.keep(shared_from_this());
@@ -217,12 +243,26 @@ struct content_in_progress {
     bool is_whole = false;
 };
 
+/// Returns true if the object would come over a card that writes to GPUs.
+inline task<bool> comes_directly(const object_state& what) {
+    const task_context& here = co_await get_context();
+    if (what.is_here() || here.peer == nullptr) co_return false;
+    auto& calls = covey::detail::calls_of(here);
+    std::shared_ptr<carrier> by = carrier::of_process();
+    if (by == nullptr) by = covey::detail::rdma_service::of(calls).setup.transport;
+    if (by == nullptr || what.bytes() < std::max(by->least_bytes(), covey::detail::rdma_min_bytes)) co_return false;
+    const std::string why = co_await why_not_direct(std::move(by));
+    co_return why.empty();
+}
+
 COVEY_INLINE task<std::shared_ptr<const device_content>> get_on_device(std::shared_ptr<object_state> of, device on) {
     std::shared_ptr<const device_content> other;
     if (std::shared_ptr<const device_content> there = find_on_device(*of, on, other)) co_return there;
     const async_mutex::guard turn = co_await of->copying().lock();
     if (std::shared_ptr<const device_content> there = find_on_device(*of, on, other)) co_return there;
-    const auto made = std::make_shared<device_content>(static_cast<std::size_t>(of->bytes()), on);
+    bool is_direct = false;
+    if (other == nullptr) is_direct = co_await comes_directly(*of);
+    const auto made = std::make_shared<device_content>(static_cast<std::size_t>(of->bytes()), on, is_direct);
     {
         content_in_progress progress{*made};
         if (other != nullptr) {

@@ -50,7 +50,7 @@ struct direct_trial {
     }
 };
 
-/// Has some memory of a GPU read by this very process, over the card. Throws what goes wrong.
+/// Has the card copy some memory of a GPU to the host, and to other memory of the GPU. Throws what goes wrong.
 inline task<void> try_direct(carrier& by) {
     constexpr std::size_t bytes = 65536;
     std::vector<std::byte> sent(bytes);
@@ -59,11 +59,18 @@ inline task<void> try_direct(carrier& by) {
     const arena all(std::size_t{2} << 20);  // which has pages of its own
     const buffer<std::byte> before = s.allocate<std::byte>(256, all),
                             there = s.allocate<std::byte>(bytes, all);  // so it begins within a page
+    const buffer<std::byte> back = s.allocate<std::byte>(bytes, all);
     co_await s.copy(there, sent);
     carrier::shared shared = by.share_device(show_to_cards(there));
     const auto read = std::make_shared<std::vector<std::byte>>(bytes);
-    co_await timeout(by.read(std::move(shared.where), *read, read), std::chrono::seconds(5));
+    co_await timeout(by.read(shared.where, *read, read), std::chrono::seconds(5));
     if (*read != sent) throw error(errc::gpu_failed, "GPUDirect self-test failed: the network card read wrong data");
+    const device_memory target = show_to_cards(back);
+    std::vector<carrier::slice> slices{{0, target.bytes}};
+    co_await timeout(by.read_slices(shared.where, std::move(slices), &target, std::make_shared<arena>(all)), std::chrono::seconds(5));
+    std::vector<std::byte> written(bytes);
+    co_await s.copy(written, back);
+    if (written != sent) throw error(errc::gpu_failed, "GPUDirect self-test failed: the network card wrote wrong data");
 }
 
 }  // namespace detail

@@ -30,21 +30,26 @@ struct object_part {
     }
 };
 
-/// Runs `each(index, where)`, a task<void>, for all parts of so many bytes, several at a time.
+/// Runs `each(index)`, a task<void>, for all indices below `count`, several at a time and starting them in order.
 template <class Each>
-task<void> for_parts(std::size_t bytes, std::size_t at_once, const Each& each) {
+task<void> for_indices(std::size_t count, std::size_t at_once, Each each) {
     std::atomic<std::size_t> next{0};
     const auto some = [&]() -> task<void> {
         for (;;) {
             const std::size_t i = next.fetch_add(1, std::memory_order_relaxed);
-            const object_part where = object_part::at(i, bytes);
-            if (where.bytes == 0) co_return;
-            co_await each(i, where);
+            if (i >= count) co_return;
+            co_await each(i);
         }
     };
     std::vector<task<void>> all;
-    for (std::size_t i = 0; i < std::min(at_once, object_part::count(bytes)); ++i) all.push_back(some());
+    for (std::size_t i = 0; i < std::min(at_once, count); ++i) all.push_back(some());
     co_await when_all(std::move(all));
+}
+
+/// Runs `each(index, where)`, a task<void>, for all parts of so many bytes, several at a time.
+template <class Each>
+task<void> for_parts(std::size_t bytes, std::size_t at_once, const Each& each) {
+    return for_indices(object_part::count(bytes), at_once, [bytes, &each](std::size_t i) { return each(i, object_part::at(i, bytes)); });
 }
 
 /// One attempt to bring an object: who brings it writes, anybody reads. Thread-safe.

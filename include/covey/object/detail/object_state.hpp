@@ -169,7 +169,7 @@ public:
     /// Waits for some of its bytes, if they are here or about to be. Empty: they are not.
     task<std::pair<bytes_view, std::shared_ptr<const void>>> part(std::size_t index);
     /// See spread.
-    peer_id source_for(peer_id reader, peer_id self, std::span<const peer_id> failed);
+    peer_id source_for(peer_id reader, peer_id self, std::span<const peer_id> failed, std::uint32_t max_chain);
     void forget_reader(peer_id who);
     /// Who has it, or some of it, its keepers first.
     std::vector<peer_id> readers() const;

@@ -33,12 +33,12 @@ struct rdma_setup {
 };
 
 /// Set before `main` in a program that links covey::fabric.
-inline std::atomic<rdma_setup (*)(environment&, const std::string& device, bool is_allowed)> rdma_opener{nullptr};
+inline std::atomic<rdma_setup (*)(environment&, const std::string& device, bool is_flag_set, bool has_key)> rdma_opener{nullptr};
 
-/// Blocks for about half a second on a host with a card.
-inline rdma_setup open_rdma(environment& env, const std::string& device, bool is_allowed) {
+/// Blocks for about half a second on a host with a card. The flag is the one that allows unencrypted RDMA.
+inline rdma_setup open_rdma(environment& env, const std::string& device, bool is_flag_set, bool has_key) {
     if (folded(device) == "none") return {};
-    if (const auto open = rdma_opener.load()) return open(env, device, is_allowed);
+    if (const auto open = rdma_opener.load()) return open(env, device, is_flag_set, has_key);
     if (device.empty()) return {};
     return {.reason = "not_linked", .message = "an RDMA device is configured, but this program does not link covey::fabric"};
 }

@@ -18,7 +18,8 @@ public:
     explicit spread(peer_id owner) : m_all{{owner, {}, 0}} {}
 
     /// From whom this peer is to read. `failed`: not from these. None is left: the owner, unless it is among them; then nobody.
-    peer_id source_for(peer_id reader, std::span<const peer_id> failed);
+    /// Up to `max_chain` readers follow each other in a chain before anybody gets a second one, so that each link carries one copy.
+    peer_id source_for(peer_id reader, std::span<const peer_id> failed, std::uint32_t max_chain = 0);
     /// That peer has no more of it, or is gone. Who reads from it asks again.
     void remove(peer_id who);
     /// Those that have it, or some of it; the owner first.
@@ -29,6 +30,7 @@ private:
         peer_id who;
         peer_id source;
         std::uint32_t readers = 0;
+        std::uint32_t depth = 0;  // when its source was chosen
         bool is_removed = false;  // kept while others name it as their source
     };
     node* find(peer_id who) noexcept;

@@ -5,13 +5,10 @@
 #include <covey/call/remote.hpp>
 #include <covey/core/detail/concat.hpp>
 #include <covey/net/detail/path.hpp>
-#include <covey/object/carrier.hpp>
 #include <covey/object/detail/landing.hpp>
 #include <covey/object/detail/neighbour.hpp>
 #include <covey/object/detail/objects.hpp>
-#include <covey/object/detail/rdma_service.hpp>
-#include <covey/object/impl/loans.ipp>
-#include <covey/sched/blocking.hpp>
+#include <covey/object/impl/carried.ipp>
 #include <covey/task/schedule.hpp>
 #include <covey/task/when_all.hpp>
 #include <covey/task/when_any.hpp>
@@ -29,57 +26,16 @@ struct object_question {
     bool may_map = true;
     bool stays_distant = false;   ///< parts are enough, where it is on a device: they are to go to another one
     std::vector<peer_id> failed;  ///< from whom it cannot be had
-    std::string carrier;          ///< the name of who asks's; empty: none
+    bool has_carrier = false;
 };
 struct object_answer {
-    enum class how : std::uint8_t { lost, bytes, place, carried, parts };
+    enum class how : std::uint8_t { lost, bytes, place, parts };
     how is = how::lost;
     std::vector<std::byte> bytes;
     memory_place place;
-    std::uint64_t loan = 0;  ///< with `carried`, where `bytes` say what that needs
     peer_id source;
-    std::string why;  ///< it is lost, or comes in parts although both sides have the carrier
+    std::string why;  ///< it is lost
 };
-
-/// Returns the carrier that the program set, or else the peer's default; null if there is neither.
-inline std::shared_ptr<carrier> carrier_of(call_service& calls) {
-    const std::shared_ptr<carrier> chosen = carrier::of_process();
-    return chosen != nullptr ? chosen : rdma_service::of(calls).setup.transport;
-}
-
-/// Where that is possible, the answer becomes `carried`.
-inline task<void> lend(objects& from, const std::shared_ptr<const content>& what, carrier& by, object_answer& a) {
-    try {
-        auto pin = [&] { return by.share({what->memory.data, what->memory.bytes}); };
-        carrier::shared shared;
-        if (what->memory.bytes < rdma_slow_registration_bytes) {
-            shared = pin();
-        } else {
-            shared = co_await blocking(pin);
-        }
-        a.loan = from.lend(what, std::move(shared.keeper));
-        a.bytes = std::move(shared.where);
-        a.is = object_answer::how::carried;
-    } catch (const error& e) {
-        a.why = e.what();
-    }
-}
-/// The same of one that only devices have.
-inline task<void> lend_distant(objects& from, const object_state& what, const std::shared_ptr<carrier>& by, object_answer& a) {
-    const std::vector<std::shared_ptr<const distant_content>> all = what.distant();
-    for (const std::shared_ptr<const distant_content>& each : all) {
-        if (!each->is_whole()) continue;
-        try {
-            carrier::shared shared = co_await each->share(by);
-            a.loan = from.lend(each, std::move(shared.keeper));
-            a.bytes = std::move(shared.where);
-            a.is = object_answer::how::carried;
-            co_return;
-        } catch (const error& e) {
-            a.why = e.what();  // another device may lend it
-        }
-    }
-}
 
 /// The keeper says how its caller is to have an object.
 inline task<object_answer> find_object(context& ctx, object_question q) {
@@ -112,18 +68,10 @@ inline task<object_answer> find_object(context& ctx, object_question q) {
         object->map(ctx.caller());
         a.is = object_answer::how::place;
         a.place = memory_place::of(here->memory);
-    } else if ((a.source = object->source_for(ctx.caller(), calls.self(), q.failed))) {
-        a.is = object_answer::how::parts;
-        // Those who are to read from others get it from them.
-        const std::shared_ptr<carrier> by = a.source == calls.self() && !q.carrier.empty() ? carrier_of(calls) : nullptr;
-        if (by != nullptr && by->name() == q.carrier) {
-            if (here != nullptr) {
-                co_await lend(*all, here, *by, a);
-            } else {
-                a.why = "the object is not in its holder's memory";
-                co_await lend_distant(*all, *object, by, a);
-            }
-        }
+    } else {
+        const std::uint32_t max_chain = q.has_carrier ? carried_run::max_chain(object->bytes()) : 0;
+        a.source = object->source_for(ctx.caller(), calls.self(), q.failed, max_chain);
+        if (a.source) a.is = object_answer::how::parts;
     }
     co_return a;
 }
@@ -156,10 +104,9 @@ public:
 
     /// Null: all of it is elsewhere.
     task<std::shared_ptr<const content>> run() {
-        const std::shared_ptr<carrier> by = carrier_of(m_calls);
-        object_question q{.id = m_what.id(), .may_map = m_may_map, .stays_distant = m_elsewhere != nullptr, .failed = {}, .carrier = {}};
-        // A carrier would fill the host's memory with all of it.
-        if (by != nullptr && m_elsewhere == nullptr && m_what.bytes() >= by->least_bytes()) q.carrier = by->name();
+        std::optional<std::shared_ptr<carrier>> by;  // chosen once the object is known to cross the network
+        object_question q{.id = m_what.id(), .may_map = m_may_map, .stays_distant = m_elsewhere != nullptr, .failed = {}};
+        q.has_carrier = carrier_of(m_calls) != nullptr;
         for (int failures = 0;;) {
             const object_answer a = co_await ask(q);
             if (a.is == object_answer::how::bytes) {
@@ -174,21 +121,15 @@ public:
                 q.may_map = false;
                 continue;
             }
-            if (!std::exchange(m_is_counted, true) && a.is == object_answer::how::parts) count_fallback(by.get(), a);
+            if (!by) by = carrier_for(m_calls, m_what.bytes());
             try {
-                if (a.is == object_answer::how::carried) {
-                    std::string tried = std::exchange(q.carrier, {});  // once for each holder
-                    if (std::optional<object_memory> memory = co_await carry_all(*by, a)) co_return end(std::move(*memory));
-                    if (m_calls.has_gone(m_keeper)) q.carrier = std::move(tried);
-                    continue;
+                part_taker* to = co_await destination();
+                if (*by != nullptr) {
+                    co_await carry_parts(**by, a.source, *to);
+                    to = co_await destination();
                 }
-                if (m_elsewhere != nullptr) {
-                    co_await bring_parts(a.source, *m_elsewhere);
-                    co_return nullptr;
-                }
-                if (m_arrival->memory().data == nullptr) m_arrival->begin(co_await take_memory(m_what.bytes()));
-                co_await bring_parts(a.source, *m_arrival);
-                co_return end(m_arrival->memory());
+                co_await bring_parts(a.source, *to);
+                co_return m_elsewhere != nullptr ? nullptr : end(m_arrival->memory());
             } catch (const error& e) {
                 if (!is_out_of_reach(e) && e.code() != errc::object_lost) throw;
                 // Others that have no more of it are many, perhaps; none is named twice.
@@ -200,14 +141,22 @@ public:
             }
             // Its keepers are asked again in any case; if they are gone, that says so.
             if (a.source != m_keeper) q.failed.push_back(a.source);
-            if (m_arrival->is_spoiled()) {
-                end(nullptr);
-                begin();
-            }
+            replace_if_spoiled();
         }
     }
 
 private:
+    void replace_if_spoiled() {
+        if (!m_arrival->is_spoiled()) return;
+        end(nullptr);
+        begin();
+    }
+    task<part_taker*> destination() {
+        if (m_elsewhere != nullptr) co_return m_elsewhere;
+        replace_if_spoiled();
+        if (m_arrival->memory().data == nullptr) m_arrival->begin(co_await take_memory(m_what.bytes()));
+        co_return m_arrival.get();
+    }
     void begin() {
         m_arrival = std::make_shared<arrival>();
         const std::lock_guard lock(m_what.m_lock);
@@ -288,62 +237,64 @@ private:
         throw m_what.lost(why);
     }
 
-    /// Records why the first answer was `parts`, if the object is large enough for RDMA.
-    void count_fallback(const carrier* by, const object_answer& a) const {
-        if (m_what.bytes() < (by != nullptr ? by->least_bytes() : rdma_min_bytes)) return;
-        rdma_service& rdma = rdma_service::of(m_calls);
-        if (by == nullptr) {
-            if (!rdma.setup.reason.empty()) rdma.count_fallback(rdma.setup.reason, rdma.setup.message);
-        } else if (m_elsewhere != nullptr) {
-            rdma.count_fallback("to_gpu", "objects read into a GPU are pipelined through the host", log_level::info);
-        } else if (a.source != m_keeper) {
-            rdma.count_fallback("relayed", "another reader forwards the object", log_level::info);
-        } else if (a.why.empty()) {
-            rdma.count_fallback("holder_without_rdma", concat({"peer ", to_string(m_keeper), " does not use ", by->name(),
-                                                               "; check its card, flags and limit of locked memory"}));
-        } else {
-            rdma.count_fallback("share_failed", concat({"peer ", to_string(m_keeper), ": ", a.why}));
+    /// Brings the missing parts of one run.
+    task<void> carry_run(const carried_reads& from, std::size_t run, part_taker& to) {
+        const std::size_t size = m_what.bytes(), parts = carried_run::parts_in(size);
+        std::vector<std::size_t> missing;
+        for (std::size_t i = run * parts; i < std::min((run + 1) * parts, object_part::count(size)); ++i) {
+            if (!to.has(i)) missing.push_back(i);
         }
+        if (missing.empty()) co_return;
+        const object_part first = object_part::at(missing.front(), size), last = object_part::at(missing.back(), size);
+        const std::shared_ptr<const device_memory> device = to.expose(first.first, last.first + last.bytes - first.first);
+        if (device != nullptr) m_is_exposed = true;
+        const auto keepers = std::make_shared<keeper_list>(1, device);
+        std::vector<part_taker::room> rooms(missing.size());
+        std::vector<carrier::slice> slices;
+        for (std::size_t k = 0; k < missing.size(); ++k) {
+            const object_part where = object_part::at(missing[k], size);
+            if (device == nullptr) {
+                if (k != 0 && k % parts_at_once == 0) co_await schedule();  // new pages take time
+                rooms[k] = to.make_room(missing[k]);
+                keepers->push_back(rooms[k].keeper);
+            }
+            std::byte* const data = device != nullptr ? device->bytes.data() + (where.first - first.first) : rooms[k].data;
+            carrier::slice* const before = slices.empty() ? nullptr : &slices.back();
+            if (before != nullptr && before->offset + before->to.size() == where.first && before->to.data() + before->to.size() == data) {
+                before->to = {before->to.data(), before->to.size() + where.bytes};
+            } else {
+                slices.push_back({where.first, {data, where.bytes}});
+            }
+        }
+        co_await from.read(std::move(slices), device.get(), keepers);
+        std::vector<task<void>> taken;
+        for (std::size_t k = 0; k < missing.size(); ++k) taken.push_back(to.take(missing[k], std::move(rooms[k])));
+        co_await when_all(std::move(taken));
     }
 
-    /// Throws when that peer has gone, which nobody tells a carrier.
-    static task<void> wait_for_loss(const call_service& calls, peer_id of) {
-        for (;;) {
-            co_await schedule_after(std::chrono::milliseconds(100));
-            if (calls.has_gone(of)) throw error(errc::peer_lost, concat({"peer ", to_string(of), " has gone"}), of);
-        }
-    }
-
-    /// Sets `memory` once it has all the bytes.
-    task<void> carry(carrier& by, const object_answer& a, borrowed_region& loan, std::optional<object_memory>& memory) {
-        object_memory taken = co_await take_memory(m_what.bytes());
-        for (std::size_t i = 0; i < taken.bytes; i += taken.step) {
-            if (i != 0) co_await schedule();  // others run in between
-            taken.back(std::min(i + taken.step, taken.bytes));
-        }
+    /// Leaves parts missing if the carrier fails, and throws if the source does.
+    task<void> carry_parts(carrier& by, peer_id source, part_taker& to) {
+        carried_reads from{m_calls, by, source, m_what.id()};
+        const std::size_t parts = carried_run::parts_in(m_what.bytes());
+        std::exception_ptr failure;
         try {
-            task<void> reading = by.read(a.bytes, {taken.data, taken.bytes}, loan.track(taken.keeper));
-            co_await when_any(std::move(reading), wait_for_loss(m_calls, m_keeper));
-            memory.emplace(std::move(taken));
-        } catch (const error& e) {
-            rdma_service::of(m_calls).count_fallback("read_failed", e.what());
+            const auto bring = [&](std::size_t run) { return carry_run(from, run, to); };
+            co_await for_indices((object_part::count(m_what.bytes()) + parts - 1) / parts, carried_run::at_once, bring);
+            rdma_service::of(m_calls).count_read(m_what.bytes());
+            co_return;
+        } catch (const carrier_failure& e) {
+            rdma_service::of(m_calls).count_fallback(e.reason, e.what());
+        } catch (const std::exception&) {
+            failure = std::current_exception();
         }
-    }
-
-    /// Nothing: it did not work, or nobody knows whether these are the right bytes.
-    task<std::optional<object_memory>> carry_all(carrier& by, const object_answer& a) {
-        borrowed_region loan(m_calls, m_keeper, a.loan);
-        std::optional<object_memory> memory;
-        co_await when_any(carry(by, a, loan, memory), loan.keep());
-        if (!memory) co_return std::nullopt;
-        const bool was_kept = co_await loan.end();
-        rdma_service& rdma = rdma_service::of(m_calls);
-        if (!was_kept) {
-            rdma.count_fallback("expired", "the holder released the memory before the read had finished");
-            co_return std::nullopt;
+        // A card may still write to the missing parts. The host's memory can be replaced, and a device's cannot.
+        if (m_is_exposed) {
+            co_await from.writes.wait();
+        } else {
+            const auto first = co_await when_any(from.writes.wait(), schedule_after(std::chrono::seconds(1)));
+            if (first.index() != 0) to.give_up();
         }
-        rdma.count_read(memory->bytes);
-        co_return memory;
+        if (failure != nullptr) std::rethrow_exception(failure);
     }
 
     task<void> bring_parts(peer_id source, part_taker& to) {
@@ -378,7 +329,7 @@ private:
     const bool m_may_map;
     part_taker* const m_elsewhere;
     peer_id m_keeper;
-    bool m_is_counted = false;  // in the RDMA statistics
+    std::atomic<bool> m_is_exposed{false};  // a carrier has been given device memory
     std::shared_ptr<arrival> m_arrival;
 };
 

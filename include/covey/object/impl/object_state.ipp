@@ -114,10 +114,10 @@ COVEY_INLINE task<std::pair<bytes_view, std::shared_ptr<const void>>> object_sta
     co_return std::pair<bytes_view, std::shared_ptr<const void>>(bytes, arriving);
 }
 
-COVEY_INLINE peer_id object_state::source_for(peer_id reader, peer_id self, std::span<const peer_id> failed) {
+COVEY_INLINE peer_id object_state::source_for(peer_id reader, peer_id self, std::span<const peer_id> failed, std::uint32_t max_chain) {
     const std::lock_guard lock(m_lock);
     if (!m_spread) m_spread.emplace(self);
-    return m_spread->source_for(reader, failed);
+    return m_spread->source_for(reader, failed, max_chain);
 }
 
 COVEY_INLINE void object_state::forget_reader(peer_id who) {

@@ -21,7 +21,7 @@ COVEY_INLINE bool spread::is_below(const node& n, peer_id above) noexcept {
     return false;
 }
 
-COVEY_INLINE peer_id spread::source_for(peer_id reader, std::span<const peer_id> failed) {
+COVEY_INLINE peer_id spread::source_for(peer_id reader, std::span<const peer_id> failed, std::uint32_t max_chain) {
     const auto has_failed = [failed](peer_id who) { return std::find(failed.begin(), failed.end(), who) != failed.end(); };
     std::erase_if(m_all, [reader](const node& n) { return n.who == reader && n.is_removed; });
     node* self = find(reader);
@@ -32,15 +32,19 @@ COVEY_INLINE peer_id spread::source_for(peer_id reader, std::span<const peer_id>
     const auto may_give = [&](const node& n) {
         return !n.is_removed && n.readers < readers_max && !has_failed(n.who) && !is_below(n, reader);
     };
-    const auto found = std::find_if(m_all.begin(), m_all.end(), may_give);
+    const auto ends_chain = [&](const node& n) { return n.readers == 0 && n.depth < max_chain && may_give(n); };
+    auto found = std::find_if(m_all.begin(), m_all.end(), ends_chain);
+    if (found == m_all.end()) found = std::find_if(m_all.begin(), m_all.end(), may_give);
     node* const source = found != m_all.end() ? &*found : has_failed(m_all.front().who) ? nullptr : &m_all.front();
     if (source == nullptr) return {};
     ++source->readers;
     const peer_id from = source->who;
+    const std::uint32_t depth = source->depth + 1;
     if (self != nullptr) {
         self->source = from;
+        self->depth = depth;
     } else {
-        m_all.push_back({reader, from, 0});
+        m_all.push_back({reader, from, 0, depth});
     }
     return from;
 }
