@@ -412,4 +412,12 @@ TEST_CASE("workers of a parameter server bring its loss down") {
     CHECK(job.wait(60s) == 0);
 }
 
+TEST_CASE("workers that load new weights while they serve never mix two versions") {
+    const std::string links = GENERATE("memory", "network");
+    process job = peerd({"run", "-n", "3", "env", "COVEY_LINKS=" + links, program("weights")});
+    CHECK(job.wait(60s) == 0);
+    CHECK(has(job.out(), "version 5 is on 4 workers"));
+    CHECK(has(job.out(), " 0 with mixed weights"));
+}
+
 }  // namespace covey_test_cluster_examples
