@@ -53,6 +53,7 @@ SHORT_ARGUMENTS = {
     "python": ["--repeat 1"],
     "scale": ["--repeat 1"],
     "latency": ["--repeat 1"],
+    "rdma": ["--repeat 1"],
     "relay": ["--seconds 1 --repeat 3"],
     "rl": ["--steps 4096 --repeat 1"],
     "train": ["--steps 100 --repeat 1"],

@@ -35,7 +35,7 @@ RIVALS = {
 }  # fmt: skip
 
 # Programs that the benchmark page leaves out. README.md has their methods.
-ONLY_STORED = {"dataflow", "echo", "fabric", "idle", "place", "place_sim", "primitives", "shards", "simulate", "spread"}
+ONLY_STORED = {"dataflow", "echo", "fabric", "idle", "place", "place_sim", "primitives", "rdma", "shards", "simulate", "spread"}
 
 ONE = "1 process each"
 TCP = "2 processes each, TCP"
@@ -63,6 +63,9 @@ SETUPS = [
     Setup("durable", "fsync", ONE, shown_as="append and `fsync`"),
     Setup("echo", "asio::awaitable", "1 process each, TCP", shown_as="`asio::awaitable`"),
     Setup("fabric", "fi_read", TCP, shown_as="`fi_read`"),
+    Setup("rdma", "one reader", "9 processes against 2, TCP"),
+    Setup("rdma", "one link", TCP),
+    Setup("rdma", "one range", TCP),
     Setup("flow", "calls from the caller", "3 or 5 processes each, shared memory", shown_as="plain calls"),
     Setup("fork_join", "oneTBB", ONE),
     Setup("gpu", "CUDA", ONE),

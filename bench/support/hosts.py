@@ -48,17 +48,18 @@ class Network:
 
 
 @contextlib.contextmanager
+def namespace(name: str, address: str) -> Iterator[Host]:
+    """Needs root. The namespace ends with this process, because its keeper reads a pipe."""
+    with process(["unshare", "-n", "-u", "sh", "-c", f"hostname {name}; echo; exec cat"]) as keeper:
+        read_line(keeper)
+        yield Host(keeper.pid, address)
+
+
+@contextlib.contextmanager
 def network(count: int, switch_program: Path) -> Iterator[Network]:
-    """Needs root. The namespaces end with this process, because their keepers read its pipes."""
     with contextlib.ExitStack() as running:
-
-        def namespace(name: str, address: str) -> Host:
-            keeper = running.enter_context(process(["unshare", "-n", "-u", "sh", "-c", f"hostname {name}; echo; exec cat"]))
-            read_line(keeper)
-            return Host(keeper.pid, address)
-
-        middle = namespace("switch", "")
-        hosts = [namespace(f"host{i}", f"{SUBNET}.{i}") for i in range(1, count + 1)]
+        middle = running.enter_context(namespace("switch", ""))
+        hosts = [running.enter_context(namespace(f"host{i}", f"{SUBNET}.{i}")) for i in range(1, count + 1)]
         for i, host in enumerate(hosts, 1):
             middle.ip(f"link add port{i} type veth peer name eth0 address 02:00:00:00:00:{i:02x} netns {host.pid}", f"link set port{i} up")
             host.ip("link set lo up", "link set eth0 up", f"address add {host.address}/24 dev eth0")
