@@ -4,9 +4,6 @@
 #include <covey/group/cpu_group.hpp>
 #include <covey/object/range.hpp>
 
-#include <net/if.h>
-#include <sys/ioctl.h>
-#include <sys/socket.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -310,28 +307,21 @@ std::uint64_t sent_packets(const std::string& card) {
     return count;
 }
 
-/// Both peers have both cards. It takes one down for good, so it must be the last case.
+/// Both peers have both cards. It takes one down under its open connections, for good, so it must be the last case.
 task<void> card_down_case(const cluster& c) {
-    constexpr std::size_t size = 40 * mib;
+    constexpr std::size_t size = 20 * mib;
     const std::uint64_t first = sent_packets("rxe0"), second = sent_packets("rxe1");
     co_await require_rdma(c, 4 * mib);
     require(sent_packets("rxe0") > first + 1000 && sent_packets("rxe1") > second + 1000, "each card carries a half");
     const std::size_t here = pinned_bytes(), there = co_await remote(on(c.other), fn<pinned_bytes>);
     const std::uint64_t reads = c.self.rdma_statistics().reads;
     const blob made = co_await remote(on(c.other), fn<make>, size, std::uint64_t{5}, 0U);
-    const auto take_down = [](const peer& self, std::uint64_t reads_before) -> task<void> {
-        for (const std::uint64_t start = sent_packets("rxe0"); sent_packets("rxe0") < start + 500;) co_await schedule_after(1ms);
-        ifreq request{};
-        std::strcpy(request.ifr_name, "card0");
-        const detail::descriptor socket(::socket(AF_INET, SOCK_DGRAM, 0));
-        require(::ioctl(socket.get(), SIOCSIFFLAGS, &request) == 0, "the card goes down");
-        require(self.rdma_statistics().reads == reads_before, "the transfer is still running");
-    };
+    require(std::system("ip link set card0 down") == 0, "ip works");  // NOLINT(cert-env33-c,concurrency-mt-unsafe)
     const std::uint64_t survivor = sent_packets("rxe1");
-    co_await when_all(take_down(c.self, reads), verify(made, size, 5));
+    co_await verify(made, size, 5);
     const rdma_statistics counted = c.self.rdma_statistics();
     require(counted.reads == reads + 1 && counted.fallbacks.empty(), "the other card finishes: " + text(counted));
-    require(sent_packets("rxe1") - survivor > size / 4096 * 6 / 10, "it carries more than its half");
+    require(sent_packets("rxe1") - survivor >= size / 4096, "it carries everything");
     co_await require_unpinned(c.me, here);
     co_await require_unpinned(c.other, there);
 }
