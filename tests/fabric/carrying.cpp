@@ -12,6 +12,7 @@
 #include <covey/task/when_any.hpp>
 
 #include <call/support.hpp>
+#include <cluster/process.hpp>
 
 #include <array>
 #include <atomic>

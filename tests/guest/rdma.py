@@ -46,8 +46,6 @@ def doctor():
     for device in Path("/dev/infiniband").glob("uverbs*"):
         device.chmod(0o600)
     check_doctor("note", "no transfer works.*may not open /dev/infiniband/uverbs0", NOBODY)
-    subprocess.run(["ip", "link", "set", "card0", "down"], check=True)
-    check_doctor("bad", "no transfer works.*link of rxe0 is down", ["env", "COVEY_RDMA_DEVICE=rxe0"])
 
 
 def inside():
@@ -61,10 +59,10 @@ def inside():
     assert ("libfabric: 2." in version) == bool(sys.argv[2:])
     run_cases(3, ["objects", "direct", "collectives", "cancel", "loss", "slow", "outage", "killed"])
     run_cases(3, ["broadcast", "ranges", "killed_relay"])
-    run_cases(2, ["card_down"], has_both_cards=True)
-    subprocess.run(["ip", "-batch", "-"], input="link set card0 up\nroute add default dev card0 table 10\n", text=True, check=True)
     run_cases(2, ["locked_memory", "outage"], ["prlimit", f"--memlock={8 << 20}", "setpriv", "--bounding-set=-ipc_lock"])
     doctor()
+    run_cases(2, ["card_down"], has_both_cards=True)
+    check_doctor("bad", "no transfer works.*link of rxe0 is down", ["env", "COVEY_RDMA_DEVICE=rxe0"])
 
 
 def need_cards():
