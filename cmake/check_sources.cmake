@@ -87,8 +87,8 @@ if(CHECK STREQUAL "order")
   endforeach()
 elseif(CHECK STREQUAL "heavy")
   foreach(file IN LISTS files)
-    # use_task.hpp and asio.hpp are for programs that use Asio themselves; no other header includes them.
-    if(file MATCHES "\\.ipp$" OR file MATCHES "/(impl|detail)/" OR file MATCHES "^covey/(sched/use_task|asio)\\.hpp$")
+    # These three are for programs that use Asio themselves; no other header includes them.
+    if(file MATCHES "\\.ipp$" OR file MATCHES "/(impl|detail)/" OR file MATCHES "^covey/(sched/use_task|asio|boost_asio)\\.hpp$")
       continue()
     endif()
     read_includes(${file})

@@ -205,6 +205,7 @@ include(peerd/peerd.cmake)
 foreach(folder IN LISTS covey_test_folders)
   add_subdirectory(${folder})
 endforeach()
+include(interop/interop.cmake)
 target_link_libraries(test_sim PRIVATE covey::sim)
 covey_prefer_code_of(test_sim covey_sim)
 # Not found by __FILE__, which compiler caches make relative.
@@ -248,6 +249,7 @@ endif()
 file(GLOB_RECURSE covey_headers CONFIGURE_DEPENDS RELATIVE ${PROJECT_SOURCE_DIR}/include ${PROJECT_SOURCE_DIR}/include/covey/*.hpp)
 list(FILTER covey_headers EXCLUDE REGEX "/impl/|^covey/src\\.hpp$")
 list(FILTER covey_headers EXCLUDE REGEX "^covey/wire/(eigen|protobuf|json|detail/json_layout)\\.hpp$")  # see wire/libraries
+list(FILTER covey_headers EXCLUDE REGEX "/(senders|sender_operations|boost_asio|(held_)?mdspan|dlpack(_tensors)?|thrust|reflection)\\.hpp$")  # see interop/
 list(FILTER covey_headers EXCLUDE REGEX "^covey/(http|app|data|storage|process|durable|train|libtorch|tune|rl|python)[/._]")  # see their folders and consume/
 list(REMOVE_ITEM covey_headers covey/util/sqlite.hpp)  # needs SQLite; see tune/ and peerd/records
 if(NOT COVEY_HWLOC_INCLUDE_DIR)

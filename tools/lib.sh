@@ -102,6 +102,7 @@ need_to_test() {
     need libhwloc-dev "an optional header, which is tested too" have_header hwloc.h
     need libopenmpi-dev,openmpi-bin "an independent implementation of messages and collectives" pkg-config --exists ompi-c
     need libeigen3-dev "covey/wire/eigen.hpp and the Cholesky example" have_header eigen3/Eigen/Core
+    need libdlpack-dev "tests covey/object/dlpack.hpp" have_header dlpack/dlpack.h
     need libprotobuf-dev "tests covey/wire/protobuf.hpp" have_header google/protobuf/message_lite.h
 }
 

@@ -24,6 +24,9 @@ class resource_place;
 std::uint64_t devices_of(const resource_place& place) noexcept;
 std::uint64_t id_of(const resource_place& place) noexcept;
 void detach_from_caller(resource_place& place) noexcept;
+/// Specialized by <covey/stop_token.hpp>.
+template <class T>
+struct made_of_context {};
 }  // namespace detail
 
 /// A function that other peers call may take one as its first parameter: `int f(covey::context& ctx, int x)`. The caller
@@ -67,6 +70,12 @@ public:
     detail::actor_state* actor() const noexcept { return m_actor; }
     void set_actor(detail::actor_state* of_method) noexcept { m_actor = of_method; }
     /// @}
+    /// For the library: the argument of a function that takes a std::stop_token instead.
+    template <class T>
+        requires requires { &detail::made_of_context<T>::make; }
+    operator T() {
+        return detail::made_of_context<T>::make(*this, m_stop_link);
+    }
 
 private:
     peer_id m_caller;
@@ -75,6 +84,7 @@ private:
     std::optional<net::link_role> m_role;
     std::shared_ptr<detail::resource_place> m_taken;
     detail::actor_state* m_actor = nullptr;
+    std::shared_ptr<void> m_stop_link;
 };
 
 }  // namespace covey

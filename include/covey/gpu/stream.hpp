@@ -8,6 +8,7 @@
 #include <covey/gpu/detail/reactor.hpp>
 #include <covey/gpu/event.hpp>
 #include <covey/task/moved.hpp>
+#include <covey/task/task.hpp>
 
 #include <array>
 #include <concepts>
@@ -43,6 +44,11 @@ public:
     /// For the library.
     explicit enqueued(std::shared_ptr<detail::stream_state> in) noexcept : m_in(std::move(in)) {}
     detail::stream_awaiter operator co_await() const noexcept { return detail::stream_awaiter(m_in); }
+    /// Makes it a sender. Needs `<covey/task/senders.hpp>`.
+    template <class Receiver>
+    covey::detail::task_operation<enqueued, Receiver> connect(Receiver receiver) const {
+        return {*this, std::move(receiver)};
+    }
 
 private:
     std::shared_ptr<detail::stream_state> m_in;
@@ -68,6 +74,11 @@ public:
             const std::size_t bytes;
         };
         return awaiter(*this);
+    }
+    /// Makes it a sender. Needs `<covey/task/senders.hpp>`.
+    template <class Receiver>
+    covey::detail::task_operation<arriving, Receiver> connect(Receiver receiver) const {
+        return {*this, std::move(receiver)};
     }
 
 private:
@@ -147,6 +158,15 @@ public:
     allocation<T> allocate(std::size_t count, const arena& from) const {
         detail::check_home(*m_state, from.on());
         return allocation<T>(buffer<T>(m_state, count, from.m_region->take(detail::bytes_of(count, sizeof(T)))));
+    }
+
+    /// Makes a buffer of memory that another library has allocated on this device, without a copy. `owner` keeps that memory, and is released
+    /// once the buffer is gone and the stream no longer uses it. Work of other streams on it must have ended, or this one must wait for it.
+    template <class T>
+    buffer<T> adopt(view<T> memory, const std::shared_ptr<void>& owner) const {
+        if (memory.on.index >= 0 && memory.on != on())
+            throw error(errc::bad_argument, "the memory is on another GPU than the stream: use a stream of that GPU");
+        return buffer<T>(m_state, memory.size, std::shared_ptr<std::byte>(owner, reinterpret_cast<std::byte*>(memory.data)));
     }
 
     /// Copies all elements of `from` to the beginning of `to`, which has room for them or errc::bad_argument is thrown. One at least is a buffer

@@ -42,7 +42,7 @@ concept value_of_type = std::same_as<argument_value<Arg>, T> && wire::serializab
 /// All ranks call the same collective operations in the same order, and await each; any number of them may be under way. Buffers are borrowed: they
 /// stay in the host's memory, unchanged by others, until the operation has ended, unless an input is a temporary container; where it failed they are undefined. Everything throws
 /// errc::group_broken once a rank has died, has given up an operation, or has left while it is needed: `again` forms the group anew.
-/// A buffer is a contiguous range, or a dense Eigen matrix, array, map or block without gaps, whose shape the ranks then compare.
+/// A buffer is a contiguous range, or an mdspan or dense Eigen matrix, array, map or block without gaps, whose shape the ranks then compare.
 /// That of a message may have gaps: a `strided`, or a block or row of a matrix.
 /// errc::bad_argument: the ranks are not at the same operation. `stopped` ends the operation and breaks the group, except for a receive.
 /// Destroying an operation without awaiting it breaks the group. A user's reduction must be associative, and gets its operands in rank order.
@@ -100,8 +100,8 @@ public:
     }
     /// The part of `all` that belongs to this rank: all parts have the same size, or differ by one element.
     template <detail::contiguous R>
-    std::span<element<R>> part(R&& all) const noexcept(!detail::dense_matrix<R>) {
-        if constexpr (detail::dense_matrix<R>) check_no_gaps(all);
+    std::span<element<R>> part(R&& all) const noexcept(!detail::shaped<R>) {
+        if constexpr (detail::shaped<R>) check_no_gaps(all);
         const std::span<element<R>> s = detail::elements_of(all);
         const detail::share mine = detail::share_of(s.size(), rank(), size());
         return s.subspan(mine.first, mine.count);

@@ -190,6 +190,16 @@ template <class First, class... Rest>
 inline constexpr bool starts_with_error<First, Rest...> =
     std::is_same_v<First, std::error_code> || std::is_same_v<First, std::exception_ptr>;
 
+/// Returns nothing, the only value, or a tuple.
+template <class... Values>
+auto operation_values(Values&... all) {
+    if constexpr (sizeof...(Values) == 1) {
+        return (std::move(all), ...);
+    } else if constexpr (sizeof...(Values) > 1) {
+        return std::tuple<Values...>(std::move(all)...);
+    }
+}
+
 /// The awaiter. `Results` are what the handler is called with.
 template <class Initiation, class Arguments, class... Results>
 class asio_awaiter final : asio_operation {
@@ -238,18 +248,10 @@ private:
         return !stoppable || watch_stop();
     }
 
-    template <class... Values>
-    static auto values(Values&... all) {
-        if constexpr (sizeof...(Values) == 1) {
-            return (std::move(all), ...);
-        } else if constexpr (sizeof...(Values) > 1) {
-            return std::tuple<Values...>(std::move(all)...);
-        }
-    }
     template <class Error, class... Values>
     auto values_unless(const Error& why, Values&... all) const {
         throw_if(why);
-        return values(all...);
+        return detail::operation_values(all...);
     }
     auto outcome() {
         return std::apply(
@@ -258,7 +260,7 @@ private:
                 if constexpr (starts_with_error<Results...>) {
                     return values_unless(all...);
                 } else {
-                    return values(all...);
+                    return detail::operation_values(all...);
                 }
             },
             *m_results);

@@ -16,6 +16,10 @@ class task;
 
 namespace detail {
 
+/// Defined by <covey/task/senders.hpp>.
+template <class Awaitable, class Receiver>
+class task_operation;
+
 template <class T>
 class task_promise final : public promise_base {
 public:
@@ -112,6 +116,11 @@ public:
     explicit operator bool() const noexcept { return static_cast<bool>(m_handle); }
 
     detail::task_awaiter<T> operator co_await() && noexcept { return detail::task_awaiter<T>(*this); }
+    /// Makes it a sender. Needs `<covey/task/senders.hpp>`.
+    template <class Receiver>
+    detail::task_operation<task, Receiver> connect(Receiver receiver) && {
+        return {std::move(*this), std::move(receiver)};
+    }
 
     /// For the library's joins, which start it: from then on it owns itself.
     handle_type release() noexcept { return handle_type::from_address(detail::without_order_mark(release_marked())); }

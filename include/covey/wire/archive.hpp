@@ -273,6 +273,8 @@ public:
     // For layouts.
     shared_table& shared() noexcept { return m_shared; }
     std::uint64_t varint() { return m_in.varint(); }
+    /// The size that comes next, which stays unread.
+    std::uint64_t next_size() const { return byte_reader(m_in).varint(); }
     bytes_view raw(std::size_t n) { return m_in.raw(n); }
     void raw(void* to, std::size_t n) {
         const bytes_view bytes = m_in.raw(n);

@@ -46,6 +46,19 @@ message_request describe_message(T* first, std::size_t blocks, std::size_t strid
     return {of, {reinterpret_cast<std::byte*>(const_cast<element*>(first)), length * sizeof(T), blocks, stride * sizeof(T)}};
 }
 
+/// Returns the length of a matrix's rows (columns, if column-major), the stride within them, their number, and the stride between them.
+template <dense_matrix R>
+std::array<std::ptrdiff_t, 4> lines_of(const R& all) noexcept {
+    return {all.innerSize(), all.innerStride(), all.outerSize(), all.outerStride()};
+}
+template <md_span R>
+    requires(R::rank() == 1 || R::rank() == 2)
+std::array<std::ptrdiff_t, 4> lines_of(const R& all) noexcept {
+    const auto of = [](auto number) { return static_cast<std::ptrdiff_t>(number); };
+    const std::size_t inner = detail::is_row_major(all) ? R::rank() - 1 : 0, outer = R::rank() - 1 - inner;
+    return {of(all.extent(inner)), of(all.stride(inner)), inner == outer ? 1 : of(all.extent(outer)), of(all.stride(outer))};
+}
+
 /// Throws errc::bad_argument for a matrix that has gaps both within and between its rows or columns.
 template <bool IsSent, message_range R>
 message_request describe_message(R& all) {
@@ -54,12 +67,15 @@ message_request describe_message(R& all) {
     } else {
         const auto elements = elements_of(all);
         const buffer_shape shape = shape_of(all);
-        if constexpr (dense_matrix<R>) {
-            const auto inner = static_cast<std::size_t>(all.innerSize()), outer = static_cast<std::size_t>(all.outerSize());
-            if (shape.has_gaps && (inner == 1 || all.innerStride() == 1) && outer > 1 && all.outerStride() >= all.innerSize())
-                return describe_message<IsSent>(elements.data(), outer, static_cast<std::size_t>(all.outerStride()), inner, shape.key);
-            if (shape.has_gaps && outer == 1 && all.innerStride() > 0)
-                return describe_message<IsSent>(elements.data(), inner, static_cast<std::size_t>(all.innerStride()), 1, shape.key);
+        if constexpr (requires { lines_of(all); }) {
+            const auto [inner, inner_stride, outer, outer_stride] = lines_of(all);
+            const auto blocks = [&](std::ptrdiff_t count, std::ptrdiff_t stride, std::ptrdiff_t length) {
+                return describe_message<IsSent>(elements.data(), static_cast<std::size_t>(count), static_cast<std::size_t>(stride),
+                                                static_cast<std::size_t>(length), shape.key);
+            };
+            if (shape.has_gaps && (inner == 1 || inner_stride == 1) && outer > 1 && outer_stride >= inner)
+                return blocks(outer, outer_stride, inner);
+            if (shape.has_gaps && outer == 1 && inner_stride > 0) return blocks(inner, inner_stride, 1);
         }
         if (shape.has_gaps) throw error(errc::bad_argument, matrix_has_gaps);
         return describe_message<IsSent>(elements.data(), 1, 0, elements.size(), shape.key);

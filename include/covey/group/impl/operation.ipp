@@ -1,6 +1,7 @@
 #pragma once
 
 #include <covey/core/detail/concat.hpp>
+#include <covey/group/detail/buffers.hpp>
 #include <covey/group/detail/operation.hpp>
 
 #include <array>
@@ -21,7 +22,9 @@ COVEY_INLINE std::string describe(const operation& o) {
                                elements[static_cast<std::size_t>(o.element) % elements.size()], " of ", o.element_bytes, " bytes",
                                reductions[(how & ~std::size_t{rank_order_mark}) % reductions.size()]});
     if ((how & rank_order_mark) != 0) text += " in rank order";
-    if (!o.has_counts && o.counts_hash >= 2) {
+    if (!o.has_counts && (o.counts_hash & hashed_shape) != 0) {
+        text += concat({" in an mdspan whose order and inner extents have the hash ", o.counts_hash});
+    } else if (!o.has_counts && o.counts_hash >= 2) {
         const bool is_row_major = o.counts_hash % 2 != 0;
         text += concat({" in a ", (is_row_major ? "row" : "column"), "-major matrix of ", o.counts_hash / 2 - 1,
                         (is_row_major ? " columns" : " rows")});
