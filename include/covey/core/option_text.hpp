@@ -6,13 +6,19 @@
 
 #include <algorithm>
 #include <array>
-#include <chrono>
 #include <concepts>
 #include <cstddef>
 #include <span>
 #include <string_view>
 #include <type_traits>
 #include <utility>
+
+// Declares std::formatter. libstdc++'s <format> would cost a file that includes covey a sixth more.
+#if __has_include(<bits/formatfwd.h>)
+#include <bits/formatfwd.h>
+#elif __has_include(<format>)
+#include <format>
+#endif
 
 namespace covey {
 
@@ -124,12 +130,11 @@ inline constexpr bool std::ranges::enable_borrowed_range<covey::option_text> = t
 template <class T>
 inline constexpr bool std::ranges::enable_borrowed_range<covey::option_list<T>> = true;
 
-// Where there is std::format, <chrono> has declared its formatters.
-#if defined(_GLIBCXX_FORMAT) || defined(_LIBCPP___FORMAT_FORMATTER_STRING_H)
-template <>
-struct std::formatter<covey::option_text> : std::formatter<std::string_view> {};
-template <>
-struct std::formatter<covey::option_name> : std::formatter<std::string_view> {};
+#if __has_include(<format>)
+template <std::same_as<char> Char>
+struct std::formatter<covey::option_text, Char> : std::formatter<std::basic_string_view<Char>, Char> {};
+template <std::same_as<char> Char>
+struct std::formatter<covey::option_name, Char> : std::formatter<std::basic_string_view<Char>, Char> {};
 #endif
 /// @endcond
 

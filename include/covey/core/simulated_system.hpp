@@ -3,8 +3,8 @@
 
 #include <covey/core/error.hpp>
 #include <covey/core/function.hpp>
+#include <covey/core/time.hpp>
 
-#include <chrono>
 #include <coroutine>
 #include <cstdint>
 #include <memory>
