@@ -16,8 +16,8 @@
 // Declares std::formatter. libstdc++'s <format> would cost a file that includes covey a sixth more.
 #if __has_include(<bits/formatfwd.h>)
 #include <bits/formatfwd.h>
-#elif __has_include(<format>)
-#include <format>
+#else
+#include <chrono>
 #endif
 
 namespace covey {
