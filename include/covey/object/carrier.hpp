@@ -40,8 +40,8 @@ public:
 
     /// Some of the shared bytes, and their destination.
     struct slice {
-        std::uint64_t offset = 0;
-        std::span<std::byte> to;
+        std::uint64_t offset = 0;  ///< from the first shared byte
+        std::span<std::byte> to;   ///< its size is that of the slice
     };
     /// Fills every slice, as `read` does. If `device` is not null, the slices lie in that memory, and it stays valid during the await.
     /// The default uses `read`, through a copy where necessary, and throws for a device.
