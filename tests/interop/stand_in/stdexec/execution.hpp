@@ -122,8 +122,8 @@ struct let_sender {
         struct receiver {
             template <class... Values>
             void set_value(Values&&... given) && noexcept {
-                auto& kept = self->kept.emplace(std::forward<Values>(given)...);
-                self->second.reset(new auto(stdexec::connect(std::apply(self->f, kept), self->to)));
+                auto& stored = self->kept.emplace(std::forward<Values>(given)...);
+                self->second.reset(new auto(stdexec::connect(std::apply(self->f, stored), self->to)));
                 stdexec::start(*self->second);
             }
             void set_error(std::exception_ptr cause) && noexcept { stdexec::set_error(std::move(self->to), std::move(cause)); }
