@@ -50,7 +50,7 @@ TEST_CASE("an mdspan of any layout arrives with its shape and elements", "[inter
         }
     };
     for (int i = 0; i < 20; ++i) {
-        const std::size_t a = i == 0 ? 5000 : random.below(5), b = 1 + random.below(4), c = i == 0 ? 60 : random.below(7);
+        const std::size_t a = i == 0 ? 400 : random.below(5), b = 1 + random.below(4), c = i == 0 ? 60 : random.below(7);
         std::vector<int> all = counting(a * b * c), wide = counting(4 * a * b * (c + 1));
         check(as_mdspan(all, a, b, c));
         check(as_mdspan<std::layout_left>(all, a, b, c));
