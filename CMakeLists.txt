@@ -61,6 +61,9 @@ target_compile_features(covey_header_only INTERFACE cxx_std_20)
 target_include_directories(covey_header_only INTERFACE
   $<BUILD_INTERFACE:${CMAKE_CURRENT_SOURCE_DIR}/include>
   $<INSTALL_INTERFACE:include>)
+if(NOT PROJECT_IS_TOP_LEVEL)
+  set_target_properties(covey_header_only PROPERTIES SYSTEM ON)  # a project's warnings are for its own code
+endif()
 target_link_libraries(covey_header_only INTERFACE covey::asio cereal::cereal OpenSSL::SSL OpenSSL::Crypto Threads::Threads)
 # CMake before 3.26 has no such standard for nvcc, and says nothing.
 target_compile_options(covey_header_only INTERFACE $<$<COMPILE_LANGUAGE:CUDA>:-std=c++20>)

@@ -47,6 +47,8 @@ function(covey_library_options target)
   set_target_properties(${target} PROPERTIES POSITION_INDEPENDENT_CODE ON)
   if(COMMAND covey_own_target)
     covey_own_target(${target})
+  else()
+    target_compile_options(${target} PRIVATE -w)  # a project's warnings are for its own code
   endif()
   # GCC warns of a local class in a coroutine of an included file, because several files might include it. Here only one does.
   target_compile_options(${target} PRIVATE $<$<CXX_COMPILER_ID:GNU>:-Wno-subobject-linkage>)
@@ -91,7 +93,7 @@ function(covey_add_runtime whole)
 
   # CMake's default of -O3 lengthens the first build, and the benchmarks use -O2. Flags that a project chooses are kept.
   if(CMAKE_CXX_FLAGS_RELEASE STREQUAL "-O3 -DNDEBUG")
-    target_compile_options(covey_lean_objects PRIVATE $<$<CONFIG:Release>:-O2>)
+    set_property(TARGET covey_lean_objects covey_runtime_objects APPEND PROPERTY COMPILE_OPTIONS $<$<CONFIG:Release>:-O2>)
   endif()
   add_library(covey_lean STATIC EXCLUDE_FROM_ALL $<TARGET_OBJECTS:covey_lean_objects>)
   add_library(covey::lean ALIAS covey_lean)

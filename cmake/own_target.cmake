@@ -8,6 +8,8 @@ function(covey_own_target name)
   set(warnings -Wall -Wextra -Wpedantic -Wshadow -Wconversion)
   if(COVEY_WERROR)
     list(APPEND warnings -Werror)
+  elseif(NOT covey_IS_TOP_LEVEL)
+    set(warnings -w)  # the including project's warnings, and its -Werror, are for its own code
   endif()
   if(CMAKE_CXX_COMPILER_ID STREQUAL "Clang")
     list(APPEND warnings -Wno-c2y-extensions)  # Catch2's macros use __COUNTER__
