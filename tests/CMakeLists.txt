@@ -307,13 +307,12 @@ endforeach()
 add_test(NAME sources.src_header COMMAND ${CMAKE_COMMAND} -DCHECK=ON -P ${PROJECT_SOURCE_DIR}/cmake/source_header.cmake)
 set_tests_properties(sources.src_header PROPERTIES LABELS unit TIMEOUT 60)
 
-# Asio 1.38 can put its classes in an inline namespace, which a declaration of ours would conflict with.
-file(CONFIGURE OUTPUT versioned/asio/io_context.hpp CONTENT "#pragma once\nnamespace asio { inline namespace v1 { class io_context {}; } }\n")
-file(CONFIGURE OUTPUT versioned/main.cpp
-  CONTENT "#include <covey/sched/detail/asio_fwd.hpp>\n#include <asio/io_context.hpp>\nasio::io_context loop;\n")
-add_test(NAME sources.asio_namespace COMMAND ${CMAKE_CXX_COMPILER} -fsyntax-only -DASIO_ENABLE_VERSION_NAMESPACE
-  -I${PROJECT_SOURCE_DIR}/include -Iversioned versioned/main.cpp)
-set_tests_properties(sources.asio_namespace PROPERTIES LABELS unit TIMEOUT 60)
+# Programs that use Boost often make `asio` an alias, and Asio 1.38 can have an inline namespace. So covey.hpp declares nothing there.
+file(CONFIGURE OUTPUT asio_alias.cpp CONTENT "namespace other {}\nnamespace asio = other;\n#include <covey/covey.hpp>
+#if __has_include(<boost/url.hpp>)\n#include <covey/boost_asio.hpp>\n#endif\n")
+add_library(asio_alias OBJECT EXCLUDE_FROM_ALL ${CMAKE_CURRENT_BINARY_DIR}/asio_alias.cpp)
+target_link_libraries(asio_alias PRIVATE covey::compiled)
+add_dependencies(covey_tests asio_alias)
 
 find_package(Python3 3.10 QUIET COMPONENTS Interpreter)
 if(Python3_FOUND)

@@ -2,7 +2,7 @@
 #pragma once
 
 #include <covey/impl/async_run.hpp>
-#include <covey/sched/use_task.hpp>
+#include <covey/sched/detail/asio_token.hpp>
 #include <covey/task/event.hpp>
 #include <covey/task/shield.hpp>
 

@@ -2,6 +2,7 @@
 // be. That they carry bytes as others do is tested with the others (asio_environment.cpp).
 #include <covey/net/asio_environment.hpp>
 #include <covey/net/impl/near.hpp>
+#include <covey/sched/detail/pool_context.hpp>
 
 #include <support/skip.hpp>
 #include <task/support.hpp>

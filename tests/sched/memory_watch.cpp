@@ -1,4 +1,5 @@
 // Memory that others write to while workers look at it, sleep, and compute.
+#include <covey/sched/detail/pool_context.hpp>
 #include <covey/sched/memory_watch.hpp>
 #include <covey/sched/pool.hpp>
 #include <covey/task/deque.hpp>

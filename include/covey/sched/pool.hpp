@@ -4,13 +4,16 @@
 #include <covey/core/environment.hpp>
 #include <covey/core/option_text.hpp>
 #include <covey/sched/concurrency.hpp>
-#include <covey/sched/detail/asio_fwd.hpp>
 #include <covey/sched/memory_watch.hpp>
 
 #include <memory>
 #include <span>
 
 namespace covey {
+
+namespace detail {
+class pool_context;
+}
 
 /// How a pool is set up: `pool p({.threads = 4})`.
 struct pool_options {
@@ -65,8 +68,8 @@ public:
     /// The total time that `now()` has left out.
     duration skipped_time() const noexcept;
 
-    /// Asio's context, run by the idle workers. Handlers begin with `on_event`.
-    asio::io_context& io() noexcept;
+    /// An asio::io_context, run by the idle workers. Handlers begin with `on_event`. Needs `<covey/sched/use_task.hpp>`.
+    detail::pool_context& io() noexcept;
     /// Says that a handler is running on this thread: passes the baton on, so that somebody else waits for further events
     /// meanwhile.
     void on_event() noexcept;

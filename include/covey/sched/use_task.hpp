@@ -3,6 +3,8 @@
 #pragma once
 
 #include <covey/core/error.hpp>
+#include <covey/sched/detail/asio_token.hpp>
+#include <covey/sched/detail/pool_context.hpp>
 #include <covey/sched/pool.hpp>
 #include <covey/task/context.hpp>
 #include <covey/task/local_queue.hpp>
@@ -25,22 +27,6 @@
 #include <utility>
 
 namespace covey {
-
-/// The type of `use_task`.
-struct use_task_t {};
-
-/// A completion token: `std::size_t n = co_await socket.async_read_some(buffer, covey::use_task);` in any coroutine of this
-/// library that runs on a `covey::pool`. The socket, timer or acceptor must have been made on that pool's `io()`, and must
-/// outlive the await, as the buffers must. Nothing starts before the await.
-///
-/// Gives what the operation completes with behind its error code: nothing, a value, or a tuple. Throws std::system_error with
-/// that code, `stopped` when the coroutine was asked to stop (the operation is then cancelled, by its own cancellation slot,
-/// so others on the same socket go on), and errc::no_peer where no pool runs it. With Asio's adapter `as_tuple(covey::use_task)`
-/// nothing is thrown but a stop that came before the start: the tuple holds the error code, operation_aborted for a stop.
-///
-/// The coroutine goes on, on the thread that got the event, without a hop. Asio's operation lives in the coroutine's frame
-/// where it fits; with a stop token that may ask, Asio allocates a few bytes for the cancellation.
-inline constexpr use_task_t use_task{};
 
 namespace detail {
 
@@ -184,22 +170,6 @@ private:
     std::optional<stop_callback<on_stop>> m_on_stop;
 };
 
-template <class...>
-inline constexpr bool starts_with_error = false;
-template <class First, class... Rest>
-inline constexpr bool starts_with_error<First, Rest...> =
-    std::is_same_v<First, std::error_code> || std::is_same_v<First, std::exception_ptr>;
-
-/// Returns nothing, the only value, or a tuple.
-template <class... Values>
-auto operation_values(Values&... all) {
-    if constexpr (sizeof...(Values) == 1) {
-        return (std::move(all), ...);
-    } else if constexpr (sizeof...(Values) > 1) {
-        return std::tuple<Values...>(std::move(all)...);
-    }
-}
-
 /// The awaiter. `Results` are what the handler is called with.
 template <class Initiation, class Arguments, class... Results>
 class asio_awaiter final : asio_operation {
@@ -288,6 +258,7 @@ private:
 
 }  // namespace covey
 
+/// @cond
 /// Asio's customisation point for completion tokens.
 template <class R, class... Results>
 class asio::async_result<covey::use_task_t, R(Results...)> {
@@ -300,3 +271,4 @@ public:
             std::forward<Initiation>(initiation), arguments(std::forward<Args>(args)...));
     }
 };
+/// @endcond

@@ -3,6 +3,7 @@
 
 #include <covey/asio.hpp>
 #include <covey/boost_asio.hpp>
+#include <covey/sched/use_task.hpp>
 
 #include <asio/steady_timer.hpp>
 #include <asio/use_future.hpp>

@@ -4,6 +4,7 @@
 #pragma once
 
 #include <covey/core/detail/descriptor.hpp>
+#include <covey/sched/detail/pool_context.hpp>
 #include <covey/sched/pool.hpp>
 
 #include <asio/io_context.hpp>

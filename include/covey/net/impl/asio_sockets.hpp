@@ -3,6 +3,7 @@
 
 #include <covey/core/endpoint.hpp>
 #include <covey/core/error.hpp>
+#include <covey/sched/detail/pool_context.hpp>
 
 #include <asio/basic_socket_acceptor.hpp>
 #include <asio/basic_stream_socket.hpp>

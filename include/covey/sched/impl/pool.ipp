@@ -383,7 +383,7 @@ COVEY_INLINE void pool::arm_real(timer& t, time_point when) { m_state->arm_real(
 COVEY_INLINE void pool::arm(timer& t, time_point when) { m_state->arm(t, when); }
 COVEY_INLINE bool pool::cancel(timer& t) noexcept { return m_state->cancel(t); }
 COVEY_INLINE unsigned pool::concurrency() const noexcept { return static_cast<unsigned>(m_state->workers.size()); }
-COVEY_INLINE asio::io_context& pool::io() noexcept { return m_state->io; }
+COVEY_INLINE detail::pool_context& pool::io() noexcept { return m_state->io; }
 COVEY_INLINE void pool::on_event() noexcept { m_state->on_event(); }
 COVEY_INLINE void pool::add_io() noexcept { m_state->io_users.fetch_add(1, std::memory_order_relaxed); }
 COVEY_INLINE void pool::remove_io() noexcept { m_state->io_users.fetch_sub(1, std::memory_order_relaxed); }

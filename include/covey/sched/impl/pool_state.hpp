@@ -8,6 +8,7 @@
 #include <covey/sched/concurrency.hpp>
 #include <covey/sched/detail/cpu_move.hpp>
 #include <covey/sched/detail/open_hand.hpp>
+#include <covey/sched/detail/pool_context.hpp>
 #include <covey/sched/detail/processor.hpp>
 #include <covey/sched/detail/running_clock.hpp>
 #include <covey/sched/detail/user_thread.hpp>
@@ -293,7 +294,7 @@ struct pool::state {
     std::array<memory_watch, detail::process_limits::memory_link_slots> memories{};  // before io, whose last handlers give some back
     std::atomic<unsigned> memories_used{0};                                          // the first so many of them may be in use
     unsigned memory_turn = 0;                                                        // where to look first; for who has the baton
-    asio::io_context io;
+    detail::pool_context io;
     asio::executor_work_guard<asio::io_context::executor_type> io_stays{io.get_executor()};  // run_one waits, also for nothing
     std::vector<std::unique_ptr<worker>> workers;
     detail::user_thread io_thread;
