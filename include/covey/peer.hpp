@@ -9,6 +9,7 @@
 #include <covey/call/spans.hpp>
 #include <covey/call/statistics.hpp>
 #include <covey/call/waiting.hpp>
+#include <covey/core/detail/owning_ptr.hpp>
 #include <covey/core/environment.hpp>
 #include <covey/core/metrics_snapshot.hpp>
 #include <covey/mesh/changes.hpp>
@@ -200,7 +201,7 @@ private:
     }
 
     struct state;
-    std::unique_ptr<state> m_state;
+    detail::owning_ptr<state> m_state;
 
     template <class Service>
     friend Service& service_of(peer& self) noexcept;

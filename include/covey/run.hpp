@@ -10,6 +10,9 @@ namespace covey {
 
 namespace detail {
 
+/// `peer_config{}`, whose constructor and destructor a program then need not compile.
+const peer_config& default_config();
+
 /// `main_function`, if any, runs on the calling thread after `main_task`.
 int run_program(int argc, char** argv, unique_function<task<int>(peer&)> main_task, const peer_config& defaults,
                 unique_function<int(peer&)> main_function = {});
@@ -42,7 +45,7 @@ int run_program(int argc, char** argv, unique_function<task<int>(peer&)> main_ta
 /// peer leaves within that time instead, and ignores further signals.
 template <class F>
     requires std::is_invocable_v<F&, peer&>
-int run(int argc, char** argv, F main_task, const peer_config& defaults = {}) {
+int run(int argc, char** argv, F main_task, const peer_config& defaults = detail::default_config()) {
     using result = std::invoke_result_t<F&, peer&>;
     if constexpr (std::is_same_v<result, task<int>>) {
         return detail::run_program(argc, argv, std::move(main_task), defaults);

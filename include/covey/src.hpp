@@ -10,6 +10,7 @@
 #include <covey/actor/impl/actor_call.ipp>
 #include <covey/actor/impl/actor_ends.ipp>
 #include <covey/actor/impl/actor_handle.ipp>
+#include <covey/actor/impl/actor_identity.ipp>
 #include <covey/actor/impl/actor_maker.ipp>
 #include <covey/actor/impl/actor_mesh.ipp>
 #include <covey/actor/impl/actor_scopes.ipp>
@@ -79,6 +80,7 @@
 #include <covey/call/impl/link_room.ipp>
 #include <covey/call/impl/loaded_object.ipp>
 #include <covey/call/impl/local_call.ipp>
+#include <covey/call/impl/locality.ipp>
 #include <covey/call/impl/lost_work.ipp>
 #include <covey/call/impl/map.ipp>
 #include <covey/call/impl/map_driver.ipp>
@@ -110,8 +112,10 @@
 #include <covey/call/impl/told_log.ipp>
 #include <covey/call/impl/trace.ipp>
 #include <covey/call/impl/waiting.ipp>
+#include <covey/core/impl/bytes.ipp>
 #include <covey/core/impl/concat.ipp>
 #include <covey/core/impl/endpoint.ipp>
+#include <covey/core/impl/environment.ipp>
 #include <covey/core/impl/error.ipp>
 #include <covey/core/impl/id.ipp>
 #include <covey/core/impl/metrics.ipp>
@@ -163,6 +167,7 @@
 #include <covey/mesh/impl/settings.ipp>
 #include <covey/mesh/impl/suspicion.ipp>
 #include <covey/mesh/impl/table.ipp>
+#include <covey/mesh/impl/view.ipp>
 #include <covey/mesh/impl/view_message.ipp>
 #include <covey/mesh/impl/view_service.ipp>
 #include <covey/net/impl/asio_environment.ipp>
@@ -249,12 +254,15 @@
 #include <covey/serve/impl/router.ipp>
 #include <covey/serve/impl/settings.ipp>
 #include <covey/task/impl/claim.ipp>
+#include <covey/task/impl/deque.ipp>
 #include <covey/task/impl/frame_pool.ipp>
 #include <covey/task/impl/future.ipp>
 #include <covey/task/impl/ordered_task.ipp>
 #include <covey/task/impl/promise.ipp>
 #include <covey/task/impl/race.ipp>
+#include <covey/task/impl/schedule.ipp>
 #include <covey/task/impl/shield.ipp>
+#include <covey/task/impl/stop.ipp>
 #include <covey/task/impl/stream_state.ipp>
 #include <covey/task/impl/sync_wait.ipp>
 #include <covey/task/impl/timeout.ipp>
@@ -269,5 +277,6 @@
 #include <covey/wire/impl/demangle.ipp>
 #include <covey/wire/impl/derived_table.ipp>
 #include <covey/wire/impl/nesting.ipp>
+#include <covey/wire/impl/schema.ipp>
 #include <covey/wire/impl/shared_table.ipp>
 #include <covey/wire/impl/slicing.ipp>

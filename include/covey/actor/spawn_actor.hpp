@@ -82,23 +82,29 @@ task<actor<T>> make_actor_there(context& ctx, std::uint32_t mailbox, Args... arg
 }
 
 template <class T, class... Args>
-task<actor<T>> spawn_actor(actor_options options, std::tuple<Args...> args) {
+task<actor<T>> spawn_there(const call_options& where, request_ptr what, std::uint32_t mailbox, std::tuple<Args...>& args) {
+    const auto call = [&](auto&... each) {
+        return start_fitting<awaited_call>(where, std::move(what), fn<make_actor_there<T, Args...>>, mailbox, std::move(each)...);
+    };
+    return std::apply(call, args);
+}
+
+/// An empty `target` lets the library choose.
+template <class T, class... Args>
+task<actor<T>> spawn_at(peer_id target, std::uint32_t mailbox, std::tuple<Args...> args) {
     call_service& calls = calls_of(co_await get_context());
-    if (!options.target) {
+    if (!target) {
         co_await calls.wait_for_member(nullptr);
-        options.target = calls.choose({});
+        target = calls.choose({});
     }
-    if (options.target != calls.self()) {
-        const auto call = [&](auto&... each) {
-            return start_remote<awaited_call>(on(options.target), fn<make_actor_there<T, Args...>>, options.mailbox, std::move(each)...);
-        };
-        co_return co_await std::apply(call, args);
-    }
-    wire::detail::unshare_each(args);
+    const bool is_here = target == calls.self();
+    if (is_here) wire::detail::unshare_each(args);
+    task<actor<T>> making = is_here ? make_actor_here<T>(mailbox, std::move(args)) : spawn_there<T>(on(target), nullptr, mailbox, args);
     try {
-        co_return co_await make_actor_here<T>(options.mailbox, std::move(args));
+        co_return co_await std::move(making);
     } catch (...) {
-        rethrow_from_method(calls.self(), true);
+        if (!is_here) throw;
+        rethrow_from_method(target, true);
     }
 }
 
@@ -130,18 +136,11 @@ task<actor<T>> spawn_named(actor_options options, std::string name, std::tuple<A
 
 template <class T, class... Args>
 task<actor<T>> spawn_any(const actor_options& options, std::tuple<Args...> args) {
-    const call_options where = place_of(options);
     refuse_unused_options(options);
-    if (ends_with_its_peer(options) && asks_for_something(where)) {
-        // Now, for what the options show may be gone when this is awaited.
-        const auto call = [&](auto&... each) {
-            return start_fitting<awaited_call>(where, spread_request_of(where), fn<make_actor_there<T, Args...>>, options.mailbox,
-                                               std::move(each)...);
-        };
-        return std::apply(call, args);
-    }
-    if (ends_with_its_peer(options)) return spawn_actor<T>(options, std::move(args));
-    return spawn_named<T>(options, std::string(options.name), std::move(args));
+    if (!ends_with_its_peer(options)) return spawn_named<T>(options, std::string(options.name), std::move(args));
+    const call_options where = place_of(options);
+    if (asks_for_something(where)) return spawn_there<T>(where, spread_request_of(where), options.mailbox, args);
+    return spawn_at<T>(options.target, options.mailbox, std::move(args));
 }
 
 }  // namespace detail
@@ -155,7 +154,7 @@ task<actor<T>> spawn_actor(Args&&... args) {
     static_assert(std::is_class_v<T>, "covey: an actor's type must be a class");
     static_assert(std::is_constructible_v<T, detail::constructor_argument<Args>&&...>,
                   "covey: the actor's class has no constructor for these arguments");
-    return detail::spawn_actor<T>(actor_options{}, detail::constructor_arguments(std::forward<Args>(args)...));
+    return detail::spawn_at<T>({}, actor_options().mailbox, detail::constructor_arguments(std::forward<Args>(args)...));
 }
 /// With options: `spawn_actor<counter>({.name = "hits", .replicas = 2}, 5)`. Throws errc::name_taken, too.
 template <class T, class... Args>

@@ -12,6 +12,7 @@
 #include <covey/call/function_table.hpp>
 #include <covey/call/service.hpp>
 #include <covey/core/detail/algorithm.hpp>
+#include <covey/core/detail/owning_ptr.hpp>
 #include <covey/core/hash.hpp>
 #include <covey/task/stream.hpp>
 #include <covey/wire/codec.hpp>
@@ -252,7 +253,7 @@ COVEY_NOINLINE task<void> serve_function(served_call& call, Pointer f) {
         call.begin_stream();
         return serve_stream<Signature, Pointer>(call, f, call.arguments());
     } else {
-        return serve_run(call, std::unique_ptr<function_run>(new run_of<Signature, Pointer>(f)), call.arguments());
+        return serve_run(call, owning_ptr<function_run>(new run_of<Signature, Pointer>(f)), call.arguments());
     }
 }
 
@@ -265,7 +266,7 @@ task<void> serve_closure(served_call& call) {
     if constexpr (Signature::gives_stream) {
         return serve_stream<Signature, Closure>(call, f, arguments);
     } else {
-        return serve_run(call, std::unique_ptr<function_run>(new run_of<Signature, Closure>(f)), arguments);
+        return serve_run(call, owning_ptr<function_run>(new run_of<Signature, Closure>(f)), arguments);
     }
 }
 

@@ -9,13 +9,12 @@
 #include <covey/call/remote.hpp>
 #include <covey/call/result.hpp>
 #include <covey/call/spawn.hpp>
+#include <covey/core/detail/dependent.hpp>
 #include <covey/core/option_text.hpp>
 #include <covey/core/progress.hpp>
 #include <covey/task/channel.hpp>
 #include <covey/task/detail/unless_stopped.hpp>
-#include <covey/task/on.hpp>
 #include <covey/task/stream.hpp>
-#include <covey/task/when_all.hpp>
 
 #include <atomic>
 #include <iterator>
@@ -85,35 +84,30 @@ static_assert(std::is_trivially_destructible_v<map_options>);
 
 namespace detail {
 
-/// Returns the size of a range if it is known without reading the range.
+/// Returns the size of a range if it is known without reading the range, or else UINT64_MAX.
 template <class Range>
-std::optional<std::uint64_t> known_size(Range& inputs) {
-    if constexpr (requires { static_cast<std::uint64_t>(inputs.size()); }) {
-        return static_cast<std::uint64_t>(inputs.size());
+std::uint64_t known_size(Range& inputs) {
+    if constexpr (requires { static_cast<std::uint64_t>(std::size(inputs)); }) {
+        return static_cast<std::uint64_t>(std::size(inputs));
     } else {
-        return std::nullopt;
+        return UINT64_MAX;
     }
 }
 
 /// Reports finished inputs to a map's progress callback and progress bar. Thread-safe. `options` must outlive it.
 class map_progress {
 public:
-    template <class Range>
-    map_progress(const map_options& options, Range& inputs) : m_options(options) {
-        if (options.show_progress) m_bar.emplace(progress_options{.label = options.progress_label, .total = known_size(inputs)});
-    }
+    /// `size`: see known_size.
+    map_progress(const map_options& options, std::uint64_t size);
 
-    void show(bool succeeded) {
-        if (m_bar && succeeded) m_bar->add();
-        if (m_bar && !succeeded) m_bar->add_failed();
-    }
+    void show(bool succeeded);
     /// Runs user code.
     void report() { m_options.finished(m_done); }
 
 private:
     const map_options& m_options;
     std::atomic<std::size_t> m_done{0};
-    std::optional<progress_bar> m_bar;
+    maybe<progress_bar> m_bar;
 };
 
 /// A range whose elements can be read and passed to calls as control work, because that runs no user code: an array or an iota view.
@@ -123,32 +117,15 @@ concept plain_inputs = !is_stream<input_of<Range>> && requires(Range& r) { std::
                         (std::ranges::borrowed_range<Range> && std::is_integral_v<std::ranges::range_reference_t<Range>> &&
                          std::is_constructible_v<Range, input_of<Range>, input_of<Range>>));
 
-/// What a map does with each result.
-enum class map_sink : std::uint8_t { stores, drops, runs_user_code };
-
 /// What errors call an input, unless they are results.
 inline constexpr std::string_view map_input_noun = "map input";
 
-/// One running map. Its lanes are coroutines that each make one call after another. With plain inputs they are control work, so they keep
-/// the mesh busy while calls hold this peer's workers; results for which user code must run then wait in a buffer.
-/// `keeps_errors`: what a call throws is its result. `take(index, result<R>)` may be called concurrently.
-template <bool keeps_errors, class Range, class F, class Take>
-class map_run final : map_source {
+/// One running map. `take(index, result<R>)` may be called concurrently.
+template <class Range, class F, class Take>
+class map_run final : public map_source {
 public:
-    map_run(call_service& service, Range& inputs, const F& f, const map_options& options, const map_terms& terms, Take& take)
-        : m_progress(options, inputs), m_size(size_of(inputs)), m_calls(service, std::move(inputs), f, terms), m_take(take) {}
-
-    /// `options` must outlive the task.
-    task<void> run_inputs(const map_options* options) {
-        co_await run_map(*this, *options, plain_inputs<Range> ? static_cast<std::size_t>(m_size) : SIZE_MAX);
-        if (m_buffer) m_buffer->close();
-    }
-
-    /// Makes the lanes buffer their results, and returns the task that delivers them.
-    task<void> buffer_results(std::size_t capacity) {
-        m_buffer.emplace(capacity);
-        return deliver_buffered();
-    }
+    map_run(call_service& service, Range& inputs, std::uint64_t size, const F& f, const map_terms& terms, Take& take)
+        : m_size(size), m_calls(service, std::move(inputs), f, terms), m_take(take) {}
 
 private:
     using target = call_target<F, input_of<Range>>;
@@ -157,18 +134,13 @@ private:
     using outcome = map_outcome<value>;
     static constexpr bool has_ranges = plain_inputs<Range> && range_function<signature, input_of<Range>> && !signature::may_slice;
 
-    static std::uint64_t size_of(Range& inputs) {
-        if constexpr (plain_inputs<Range>) {
-            return static_cast<std::uint64_t>(std::size(inputs));
-        } else {
-            return known_size(inputs).value_or(0);
-        }
-    }
+    task<void> call_next(outcome_ptr* one) override { return m_calls.call_next(one); }
+    void deliver(any_outcome& one) override { m_take(one.index, static_cast<outcome&>(one).take()); }
     std::uint64_t unsent() override {
         if constexpr (is_stream<Range>) {
             return 0;
         } else {
-            return m_size - std::min<std::uint64_t>(m_size, m_calls.inputs().taken());
+            return m_size == UINT64_MAX ? 0 : m_size - std::min<std::uint64_t>(m_size, m_calls.inputs().taken());
         }
     }
     result_order* order() noexcept override { return m_calls.order(); }
@@ -196,69 +168,31 @@ private:
         }
         return false;
     }
-    task<void> finish([[maybe_unused]] std::size_t index, [[maybe_unused]] bytes_view bytes,
-                      [[maybe_unused]] std::exception_ptr failure) override {
+    outcome_ptr decode(std::size_t index, [[maybe_unused]] bytes_view bytes, [[maybe_unused]] std::exception_ptr failure) override {
+        auto* const out = new outcome(index, nullptr);
+        outcome_ptr one(out);
         if constexpr (has_ranges) {
-            return finish_encoded(index, bytes, std::move(failure));
-        } else {
-            return {};
-        }
-    }
-    task<void> finish_encoded(std::size_t index, bytes_view bytes, std::exception_ptr failure) {
-        const task_context& here = co_await get_context();
-        outcome one(index, nullptr);
-        try {
-            if (failure != nullptr) std::rethrow_exception(failure);
-            auto decoded = wire::make_placeholder<value_or_monostate<value>>();
-            if constexpr (!std::is_void_v<value>) wire::decode_into(bytes, decoded);
-            one.ended = std::move(decoded);
-        } catch (...) {
-            if (here.stop.stop_requested()) throw;
-            if (!keeps_errors) throw_for_call(index, failure != nullptr ? bytes : bytes_view());
-            one.ended = std::current_exception();
-        }
-        m_progress.show(one.ended.has_value());
-        if (!m_buffer) co_return deliver(one);
-        auto buffered = std::make_unique<outcome>(std::move(one));
-        co_await m_buffer->send(std::move(buffered));
-    }
-    /// Throws the exception being handled, with the input of the encoded call, which may be missing.
-    [[noreturn]] void throw_for_call(std::size_t index, bytes_view call) const {
-        auto arguments = wire::make_placeholder<typename signature::values>();
-        if (!call.empty()) wire::decode_into(call.subspan(m_entry->closure_bytes), std::get<0>(arguments));
-        std::rethrow_exception(m_calls.named(std::current_exception(), index, call.empty() ? nullptr : &arguments));
-    }
-
-    task<void> run_lane() override {
-        for (;;) {
-            std::optional<outcome> one;
-            co_await m_calls.call_next(&one);
-            if (!one) co_return;
-            if (!keeps_errors && !one->ended) std::rethrow_exception(one->ended.error());
-            m_progress.show(one->ended.has_value());
-            if (!one->ended) co_await schedule();  // a call may fail without suspending
-            if (m_buffer) {
-                auto buffered = std::make_unique<outcome>(std::move(*one));
-                co_await m_buffer->send(std::move(buffered));
-            } else {
-                deliver(*one);
+            maybe<typename signature::values> arguments;
+            if (failure == nullptr) {
+                try {
+                    auto& decoded = wire::detail::emplace_placeholder(out->value);
+                    if constexpr (!std::is_void_v<value>) wire::decode_into(bytes, decoded);
+                    return one;
+                } catch (...) {
+                    failure = std::current_exception();
+                }
+            } else if (!bytes.empty()) {
+                wire::decode_into(bytes.subspan(m_entry->closure_bytes), std::get<0>(wire::detail::emplace_placeholder(arguments)));
             }
+            out->failure = m_calls.named(failure, index, arguments ? &*arguments : nullptr);
         }
-    }
-    task<void> deliver_buffered() {
-        while (const auto one = co_await m_buffer->receive()) deliver(**one);
-    }
-    void deliver(outcome& one) {
-        m_take(one.index, std::move(one.ended));
-        m_progress.report();
+        return one;
     }
 
-    map_progress m_progress;
-    const std::uint64_t m_size;  // 0: unknown
+    const std::uint64_t m_size;  // see known_size
     map_calls<Range, F> m_calls;
     const function_entry* m_entry = nullptr;  // for encode_next
     Take& m_take;
-    std::optional<channel<std::unique_ptr<outcome>>> m_buffer;
 };
 
 /// What the function of a map returns. `Function`: see map_function.
@@ -270,48 +204,44 @@ template <bool keeps_errors, class Range, class Function, class Take>
 task<void> map_each(Range all, map_sink sink, Function function, map_options options, Take take, std::string_view noun = map_input_noun,
                     result_order* order = nullptr) {
     call_service& service = calls_of(co_await get_context());
-    std::size_t inputs = SIZE_MAX;
-    if constexpr (plain_inputs<Range>) inputs = static_cast<std::size_t>(std::size(all));
+    using value = value_or_monostate<map_value<Range, Function>>;
+    const map_shape shape{known_size(all), plain_inputs<Range>, std::is_trivially_copyable_v<value> && sizeof(value) <= 64, keeps_errors,
+                          sink};
     const map_terms terms{options.for_each(), options.in_flight != 0, sink != map_sink::stores, keeps_errors ? std::string_view() : noun,
                           order};
-    map_run<keeps_errors, Range, typename Function::callable, Take> run(service, all, function.open(service), options, terms, take);
-    scheduler& control = *service.services().control_context().scheduler;
-    task<void> calling = plain_inputs<Range> ? starts_on(control, run.run_inputs(&options)) : run.run_inputs(&options);
-    if (!plain_inputs<Range> || (sink != map_sink::runs_user_code && !options.progress)) {
-        co_await std::move(calling);
-        co_return;
-    }
-    constexpr std::size_t max_buffered = 65536;
-    using value = value_or_monostate<map_value<Range, Function>>;
-    constexpr bool is_small = std::is_trivially_copyable_v<value> && sizeof(value) <= 64;
-    task<void> delivering = run.buffer_results(is_small || sink == map_sink::stores ? std::min(inputs, max_buffered) : 0);
-    co_await when_all(std::move(calling), std::move(delivering));
+    map_run<Range, typename Function::callable, Take> run(service, all, shape.size, function.open(service), terms, take);
+    co_await run_map(&run, &options, shape);
 }
 
-template <bool keeps_errors, class Range, class Function, class R = map_value<Range, Function>>
-task<std::vector<result<R>>> map_all(Range inputs, Function function, map_options options) {
+/// Returns the results, or without `keeps_errors` their values.
+template <bool keeps_errors, class Range, class Function, class R = map_value<Range, Function>,
+          class Item = std::conditional_t<keeps_errors, result<R>, value_or_monostate<R>>>
+task<std::vector<Item>> map_all(Range inputs, Function function, map_options options) {
+    // A number can be written to its place in the values.
+    constexpr bool is_direct = keeps_errors || (std::is_arithmetic_v<R> && !std::is_same_v<R, bool>);
     std::mutex mutex;
-    std::vector<result<R>> results;
-    if constexpr (plain_inputs<Range>) results.resize(static_cast<std::size_t>(std::size(inputs)));
+    std::vector<std::conditional_t<is_direct, Item, result<R>>> results(plain_inputs<Range> ? known_size(inputs) : 0);
     const auto keep = [&](std::size_t i, result<R> ended) {
         std::unique_lock lock(mutex, std::defer_lock);
         if constexpr (!plain_inputs<Range>) {
             lock.lock();
             if (i >= results.size()) results.resize(i + 1);
         }
-        results[i] = std::move(ended);
+        if constexpr (is_direct && !keeps_errors) {
+            results[i] = *ended;
+        } else {
+            results[i] = std::move(ended);
+        }
     };
     co_await map_each<keeps_errors>(std::move(inputs), map_sink::stores, std::move(function), options, keep);
-    co_return results;
-}
-
-template <class R>
-task<std::vector<value_or_monostate<R>>> unwrapped_results(task<std::vector<result<R>>> running) {
-    std::vector<result<R>> results = co_await std::move(running);
-    std::vector<value_or_monostate<R>> all;
-    all.reserve(results.size());
-    for (result<R>& each : results) all.push_back(std::move(*each));
-    co_return all;
+    if constexpr (is_direct) {
+        co_return results;
+    } else {
+        std::vector<Item> all;
+        all.reserve(results.size());
+        for (result<R>& each : results) all.push_back(std::move(*each));
+        co_return all;
+    }
 }
 
 /// The type of the value that an argument `Arg&&` stands for, also if it is `moved(x)`.
@@ -377,8 +307,6 @@ struct lasting_options {
 /// What the lanes of a map_as_completed share with its reader, and keep when the reader has gone.
 template <class Range, class Function>
 struct completions {
-    using outcome = map_outcome<map_value<Range, Function>>;
-
     completions(call_service& service, Range all, Function f, const map_options& how, std::size_t lanes)
         : function(std::move(f)),
           options(how),
@@ -389,10 +317,10 @@ struct completions {
     static task<void> work(std::shared_ptr<completions> self) {
         try {
             for (;;) {
-                std::optional<outcome> one;
+                outcome_ptr one;
                 co_await self->calls.call_next(&one);
                 if (!one) break;
-                co_await self->out.send(std::move(*one));
+                co_await self->out.send(std::move(one));
             }
             if (self->left.fetch_sub(1, std::memory_order_acq_rel) == 1) self->out.close();
         } catch (...) {
@@ -408,7 +336,7 @@ struct completions {
     std::atomic<std::size_t> left;  // coroutines
     std::atomic<bool> has_failed{false};
     std::exception_ptr failure;  // written before `out` is closed
-    channel<outcome> out;
+    channel<dependent<outcome_ptr, Range>> out;
 };
 
 template <class Range, class Function, class Item = std::pair<std::size_t, value_or_monostate<map_value<Range, Function>>>>
@@ -422,9 +350,9 @@ stream<Item> map_completions(Range inputs, Function function, map_options option
     context.stop = {};
     call_service& service = calls_of(context);
     const std::size_t lanes = options.lanes(service);
-    map_progress progress(options, inputs);
+    map_progress progress(options, known_size(inputs));
     const auto all = std::make_shared<shared>(service, std::move(inputs), std::move(function), options, lanes);
-    std::vector<future<void>> workers;
+    std::vector<dependent<future<void>, Range>> workers;
     const auto start_lane = [&] { workers.push_back(begin_beside(service, context, shared::work(all), plain_inputs<Range>, true)); };
     while (workers.size() < lanes) start_lane();
     for (std::size_t received = 1;; ++received) {
@@ -434,7 +362,7 @@ stream<Item> map_completions(Range inputs, Function function, map_options option
             co_yield detail::interruption<Item>();
             continue;
         }
-        std::optional<typename shared::outcome>& one = *next;
+        auto& one = *next;
         if (!one) break;
         // The mesh may have grown.
         const bool may_grow = received % std::min<std::size_t>(lanes, 64) == 0 && !all->out.is_closed();
@@ -443,7 +371,7 @@ stream<Item> map_completions(Range inputs, Function function, map_options option
             all->left.fetch_add(1, std::memory_order_relaxed);
             start_lane();
         }
-        Item each(one->index, std::move(one->ended).value());
+        Item each((*one)->index, static_cast<map_outcome<map_value<Range, Function>>&>(**one).take().value());
         one.reset();  // the next call runs while the reader works on this result
         progress.show(true);
         progress.report();
@@ -464,8 +392,7 @@ stream<Item> map_completions(Range inputs, Function function, map_options option
 template <detail::map_inputs Range, class F = detail::overloaded_name, class... Shared>
 auto map(Range&& inputs, F f, map_options options = {}, Shared&&... shared) {
     auto function = detail::map_function<detail::input_of<detail::map_argument<Range>>>(f, std::forward<Shared>(shared)...);
-    return detail::unwrapped_results(
-        detail::map_all<false>(detail::taken_as_array(std::forward<Range>(inputs)), std::move(function), options));
+    return detail::map_all<false>(detail::taken_as_array(std::forward<Range>(inputs)), std::move(function), options);
 }
 template <detail::map_inputs Range, class F = detail::overloaded_name, detail::shared_argument_type First, class... Shared>
 auto map(Range&& inputs, F f, First&& first, Shared&&... shared) {

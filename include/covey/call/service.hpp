@@ -5,6 +5,7 @@
 #include <covey/call/options.hpp>
 #include <covey/call/service_host.hpp>
 #include <covey/call/waiting.hpp>
+#include <covey/core/detail/owning_ptr.hpp>
 #include <covey/core/environment.hpp>
 #include <covey/core/function.hpp>
 #include <covey/task/context.hpp>
@@ -266,7 +267,7 @@ private:
     environment& m_env;
     const task_context m_context;
     const peer_id m_self;
-    const std::unique_ptr<state> m_state;
+    const detail::owning_ptr<state> m_state;
     service_host m_services{*this};
 };
 

@@ -1,6 +1,7 @@
 // The host of per-peer services: how a library attaches state and background work to a peer.
 #pragma once
 
+#include <covey/core/detail/owning_ptr.hpp>
 #include <covey/core/environment.hpp>
 #include <covey/core/function.hpp>
 #include <covey/task/context.hpp>
@@ -105,8 +106,9 @@ private:
 
     template <class Service>
     struct entry_of final : entry {
-        static std::unique_ptr<entry> make(service_host& host) {
-            auto made = std::make_unique<entry_of>();
+        static detail::owning_ptr<entry> make(service_host& host) {
+            auto* const made = new entry_of;
+            detail::owning_ptr<entry> owner(made);
             if constexpr (std::constructible_from<Service, call_service&>) {
                 made->service = std::make_shared<Service>(host.calls());
             } else if constexpr (std::constructible_from<Service, service_host&>) {
@@ -114,7 +116,7 @@ private:
             } else {
                 made->service = std::make_shared<Service>();
             }
-            return made;
+            return owner;
         }
         task<void> drain() override {
             if constexpr (requires(Service& s) { s.hand_over(); }) {  // the hook's name for call_service::part
@@ -135,7 +137,7 @@ private:
     };
 
     static std::size_t next_index() noexcept;
-    entry& find_or_add(std::size_t index, const char* key, std::unique_ptr<entry> (*make)(service_host&));
+    entry& find_or_add(std::size_t index, const char* key, detail::owning_ptr<entry> (*make)(service_host&));
     /// Runs the drain hooks once, in the order of construction.
     task<void> drain();
     /// Ends the timers, then closes the services in the order of construction.
@@ -144,7 +146,7 @@ private:
     call_service* m_calls;
     task_context m_control_context;
     std::array<std::atomic<entry*>, 32> m_cache{};  // lock-free lookup of the first service types in the program
-    std::unique_ptr<state> m_state;
+    detail::owning_ptr<state> m_state;
 };
 
 }  // namespace covey

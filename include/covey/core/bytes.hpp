@@ -52,9 +52,10 @@ public:
         byte_buffer(std::move(other)).swap(*this);
         return *this;
     }
+    ~byte_buffer() { delete[] m_data; }
 
-    std::byte* data() noexcept { return m_data.get() + m_begin; }
-    const std::byte* data() const noexcept { return m_data.get() + m_begin; }
+    std::byte* data() noexcept { return m_data + m_begin; }
+    const std::byte* data() const noexcept { return m_data + m_begin; }
     std::size_t size() const noexcept { return m_end - m_begin; }
     bool empty() const noexcept { return m_begin == m_end; }
     std::size_t capacity() const noexcept { return m_capacity; }
@@ -74,7 +75,7 @@ public:
     /// Room for n more bytes at the back, uninitialised; `commit` says how many were filled. Invalidates pointers.
     std::byte* prepare(std::size_t n) {
         if (m_capacity - m_end < n) make_room(n);
-        return m_data.get() + m_end;
+        return m_data + m_end;
     }
     /// The first n bytes that `prepare` gave are filled.
     void commit(std::size_t n) noexcept { m_end += n; }
@@ -100,25 +101,9 @@ public:
     }
 
 private:
-    COVEY_NOINLINE void make_room(std::size_t n) {
-        const std::size_t used = size();
-        if (m_observer != nullptr) m_observer->on_growth(used + n);
-        // Sliding down is linear in what is kept, so do it only when that is at most half of the buffer.
-        if (used + n <= m_capacity && used <= m_capacity / 2) {
-            if (used != 0) std::memmove(m_data.get(), data(), used);
-        } else {
-            std::size_t wanted = m_capacity < 256 ? 256 : m_capacity * 2;
-            while (wanted < used + n) wanted *= 2;
-            std::unique_ptr<std::byte[]> larger(new std::byte[wanted]);
-            if (used != 0) std::memcpy(larger.get(), data(), used);
-            m_data = std::move(larger);
-            m_capacity = wanted;
-        }
-        m_begin = 0;
-        m_end = used;
-    }
+    void make_room(std::size_t n);
 
-    std::unique_ptr<std::byte[]> m_data;
+    std::byte* m_data = nullptr;  // owned
     std::size_t m_capacity = 0;
     std::size_t m_begin = 0;
     std::size_t m_end = 0;
@@ -221,3 +206,7 @@ private:
 };
 
 }  // namespace covey
+
+#ifndef COVEY_COMPILED
+#include <covey/core/impl/bytes.ipp>
+#endif

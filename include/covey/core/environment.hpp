@@ -198,18 +198,13 @@ public:
     virtual std::vector<endpoint> resolve(std::string_view host_and_port) = 0;
     /// The same at any time: `done` is called exactly once, on any thread, perhaps inside this call; with addresses, or with none
     /// and one line that says why. As written here it is for environments whose `resolve` does not block.
-    virtual void look_up(std::string host_and_port, look_up_callback done) {
-        std::vector<endpoint> found;
-        std::string why;
-        try {
-            found = resolve(host_and_port);
-        } catch (const error& e) {
-            why = e.what();
-        }
-        done(std::move(found), std::move(why));
-    }
+    virtual void look_up(std::string host_and_port, look_up_callback done);
     /// One line for a person; the environment decides where it goes and from which level on.
     virtual void log(log_level level, std::string_view line) noexcept = 0;
 };
 
 }  // namespace covey
+
+#ifndef COVEY_COMPILED
+#include <covey/core/impl/environment.ipp>
+#endif

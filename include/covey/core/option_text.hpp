@@ -31,6 +31,10 @@ const void* intern(const void* data, std::size_t size);
 template <class Text>
 concept text_source = std::convertible_to<const Text&, std::string_view>;
 
+template <class Range, class List, class Span>
+concept other_range = !std::is_same_v<std::remove_cvref_t<Range>, Span> && !std::is_base_of_v<List, std::remove_cvref_t<Range>> &&
+                      std::convertible_to<Range, Span>;
+
 /// std::filesystem::path accepts a string_view but no class derived from it. The conversion is a template to keep its header out.
 class option_view : public std::string_view {
 public:
@@ -102,13 +106,19 @@ template <class T>
     requires std::is_trivially_copyable_v<T>
 class option_list : public std::span<const T> {
 public:
-    using std::span<const T>::span;
     constexpr option_list() noexcept = default;
     /// Refers to the same elements.
     constexpr option_list(std::span<const T> elements) noexcept : std::span<const T>(elements) {}
+    /// As the constructors of std::span, which would be slow to compile if they were inherited. @{
+    template <std::contiguous_iterator First, class End>
+    constexpr option_list(First first, End end_or_count) : std::span<const T>(first, end_or_count) {}
+    template <detail::other_range<option_list, std::span<const T>> Range>
+        requires std::ranges::borrowed_range<Range>
+    constexpr option_list(Range&& elements) : std::span<const T>(std::forward<Range>(elements)) {}
+    /// @}
     /// Copies the elements of a temporary. Throws errc::overloaded beyond the limit `option_bytes_max`.
-    template <std::convertible_to<std::span<const T>> Range>
-        requires(!std::ranges::borrowed_range<Range> && !std::derived_from<std::remove_cvref_t<Range>, option_list>)
+    template <detail::other_range<option_list, std::span<const T>> Range>
+        requires(!std::ranges::borrowed_range<Range>)
     option_list(Range&& elements) : std::span<const T>(kept(std::forward<Range>(elements))) {}
 
 private:

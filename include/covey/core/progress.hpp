@@ -2,6 +2,7 @@
 #pragma once
 
 #include <covey/core/config.hpp>
+#include <covey/core/detail/owning_ptr.hpp>
 #include <covey/core/option_text.hpp>
 #include <covey/core/time.hpp>
 
@@ -73,7 +74,7 @@ public:
 
 private:
     struct state;
-    std::unique_ptr<state> m_state;
+    detail::owning_ptr<state> m_state;
 };
 
 }  // namespace covey

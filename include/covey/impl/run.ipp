@@ -308,6 +308,11 @@ inline std::optional<int> simulate_if_asked(int argc, char** argv, unique_functi
     }
 }
 
+COVEY_INLINE const peer_config& default_config() {
+    static const peer_config config;
+    return config;
+}
+
 COVEY_INLINE int run_program(int argc, char** argv, unique_function<task<int>(peer&)> main_task, const peer_config& defaults,
                              unique_function<int(peer&)> main_function) {
     if (const auto code = simulate_if_asked(argc, argv, main_task, defaults, static_cast<bool>(main_function))) return *code;

@@ -1,7 +1,6 @@
 // A snapshot of the members.
 #pragma once
 
-#include <covey/core/detail/algorithm.hpp>
 #include <covey/mesh/member.hpp>
 
 #include <cstddef>
@@ -28,12 +27,11 @@ struct view {
     std::uint64_t lineage = 0;
 
     /// Null: no such member.
-    const member* find(peer_id id) const noexcept {
-        if (members.empty()) return nullptr;
-        if (members.front().id() == id) return &members.front();
-        const auto at = std::lower_bound(members.begin() + 1, members.end(), id, [](const member& m, peer_id x) { return m.id() < x; });
-        return at != members.end() && at->id() == id ? &*at : nullptr;
-    }
+    const member* find(peer_id id) const noexcept;
 };
 
 }  // namespace covey::mesh
+
+#ifndef COVEY_COMPILED
+#include <covey/mesh/impl/view.ipp>
+#endif

@@ -1,6 +1,7 @@
 // Certificates for links: who a peer is and what it may do, by the word of the cluster's authority.
 #pragma once
 
+#include <covey/core/detail/owning_ptr.hpp>
 #include <covey/core/id.hpp>
 #include <covey/core/time.hpp>
 
@@ -81,7 +82,7 @@ public:
 
 private:
     certificate();
-    std::unique_ptr<state> m_state;
+    covey::detail::owning_ptr<state> m_state;
 };
 
 }  // namespace covey::net

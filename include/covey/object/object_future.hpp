@@ -1,6 +1,7 @@
 // object_future<T>: the result of a call that stays where it is computed, and may not exist yet.
 #pragma once
 
+#include <covey/core/detail/dependent.hpp>
 #include <covey/object/detail/flow_graph.hpp>
 #include <covey/object/object.hpp>
 
@@ -77,7 +78,7 @@ private:
     static task<object<T>> as_object(task<detail::flow_value> waiting) {
         const detail::flow_value result = co_await std::move(waiting);
         if (result.is == detail::flow_value::kind::object) co_return object<T>(result.objects.at(0).state);
-        const T value = detail::flow_reader(std::vector(1, result)).read(std::type_identity<T>());
+        const T value = detail::flow_reader(std::vector<detail::dependent<detail::flow_value, T>>(1, result)).read(std::type_identity<T>());
         co_return co_await put(covey::borrowed(value));
     }
 

@@ -1,6 +1,7 @@
 // The pool: threads that run coroutines, steal from each other, and drive Asio when they have nothing better to do.
 #pragma once
 
+#include <covey/core/detail/owning_ptr.hpp>
 #include <covey/core/environment.hpp>
 #include <covey/core/option_text.hpp>
 #include <covey/sched/concurrency.hpp>
@@ -97,7 +98,7 @@ private:
 
     void stop() noexcept;
 
-    std::unique_ptr<state> m_state;
+    detail::owning_ptr<state> m_state;
 };
 
 }  // namespace covey

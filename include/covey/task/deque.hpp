@@ -77,11 +77,7 @@ public:
         return true;
     }
     /// Owner only: room for the next push, if there is none.
-    COVEY_NOINLINE void make_room() {
-        if (m_bottom.load(std::memory_order_relaxed) < m_full) return;
-        const locked guard(*this);
-        grow();
-    }
+    void make_room();
 
     /// Owner only; a null handle when empty.
     [[gnu::always_inline]] std::coroutine_handle<> pop() noexcept {
@@ -116,15 +112,7 @@ public:
     }
 
     /// Owner only: makes half of what is private public. True: something is public now.
-    COVEY_NOINLINE bool share() noexcept {
-        const std::int64_t bottom = m_bottom.load(std::memory_order_relaxed);
-        if (m_split.load(std::memory_order_relaxed) < bottom) {
-            const locked guard(*this);
-            const std::int64_t split = m_split.load(std::memory_order_relaxed);
-            if (split < bottom) m_split.store(split + (bottom - split + 1) / 2, std::memory_order_relaxed);
-        }
-        return has_public();
-    }
+    bool share() noexcept;
     /// Any thread: asks for more. It and the owner's `forget` are sequentially consistent.
     void want() noexcept {
         if (m_limit.load(std::memory_order_seq_cst) != asked) m_limit.store(asked, std::memory_order_seq_cst);
@@ -199,37 +187,10 @@ private:
     }
 
     /// The bottom was lowered into the public part, or below it.
-    COVEY_NOINLINE std::coroutine_handle<> pop_public(std::int64_t bottom) noexcept {
-        if (m_top.load(std::memory_order_relaxed) > bottom) {
-            m_bottom.store(bottom + 1, std::memory_order_release);  // nothing there, and nobody else raises the bottom
-            return nullptr;
-        }
-        const locked guard(*this);
-        const std::int64_t top = m_top.load(std::memory_order_relaxed);
-        if (top > bottom) {
-            m_bottom.store(bottom + 1, std::memory_order_release);
-            return nullptr;
-        }
-        // The newer half of what nobody has stolen is private again.
-        if (m_split.load(std::memory_order_relaxed) != everything) m_split.store(top + (bottom - top) / 2, std::memory_order_relaxed);
-        return std::coroutine_handle<>::from_address(slot(bottom));
-    }
+    std::coroutine_handle<> pop_public(std::int64_t bottom) noexcept;
 
     /// With the lock held, so that no thief looks at the array.
-    void grow() {
-        const std::int64_t top = m_top.load(std::memory_order_relaxed);
-        const std::int64_t bottom = m_bottom.load(std::memory_order_relaxed);
-        if (m_mask < 0 || bottom - top > m_mask) {
-            const std::int64_t size = m_mask < 0 ? 256 : 2 * (m_mask + 1);
-            std::vector<void*> larger(static_cast<std::size_t>(size));
-            for (std::int64_t i = top; i < bottom; ++i) larger[static_cast<std::size_t>(i & (size - 1))] = slot(i);
-            m_array.swap(larger);
-            m_slots = m_array.data();
-            m_mask = size - 1;
-        }
-        std::int64_t limit = std::exchange(m_full, top + m_mask + 1);
-        m_limit.compare_exchange_strong(limit, m_full, std::memory_order_relaxed);  // unless somebody has asked for work
-    }
+    void grow();
 
     // What the owner reads, and on another cache line what it writes. Thieves look at that line often, and a steal needs no other.
     alignas(64) std::atomic<std::int64_t> m_limit{0};  // m_full, or `asked`
@@ -244,3 +205,7 @@ private:
 };
 
 }  // namespace covey
+
+#ifndef COVEY_COMPILED
+#include <covey/task/impl/deque.ipp>
+#endif

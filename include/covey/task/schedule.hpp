@@ -12,9 +12,7 @@ namespace covey {
 
 namespace detail {
 
-[[noreturn]] inline void throw_no_scheduler(const char* what) {
-    throw error(errc::no_peer, std::string(what) + " needs a scheduler: run the coroutine with sync_wait(...) or on a peer");
-}
+[[noreturn]] void throw_no_scheduler(const char* what);
 
 template <class T>
 concept plain_number = std::is_arithmetic_v<T>;
@@ -76,23 +74,7 @@ private:
         }
     };
 
-    // Not inlined into the coroutine: Clang before 19 would keep its locals in the frame, which may be gone (llvm 56301).
-    COVEY_NOINLINE bool suspend(std::coroutine_handle<> self, const task_context& context) {
-        if (context.scheduler == nullptr) throw_no_scheduler("schedule_after()");
-        m_waiter = self;
-        m_context = &context;
-        if (context.stop.stop_requested()) {
-            m_stopped = true;
-            return false;
-        }
-        if (m_when == never) {
-            context.scheduler->arm_real(*this, after(context.scheduler->real_now(), m_duration));
-        } else {
-            context.scheduler->arm(*this, m_when);
-        }
-        if (context.stop.stop_possible()) m_on_stop.emplace(context.stop, on_stop{this});
-        return m_gate.fetch_sub(1, std::memory_order_acq_rel) != 1;
-    }
+    bool suspend(std::coroutine_handle<> self, const task_context& context);
     static void fired(timer& t) noexcept { static_cast<sleep_awaiter&>(t).arrive(); }
     void arrive() noexcept {
         scheduler* const on = m_context->scheduler;
@@ -121,3 +103,7 @@ inline detail::sleep_awaiter schedule_after(time_span d) noexcept { return {d}; 
 inline detail::sleep_awaiter schedule_at(detail::any_time_point t) noexcept { return {time_point(t)}; }
 
 }  // namespace covey
+
+#ifndef COVEY_COMPILED
+#include <covey/task/impl/schedule.ipp>
+#endif

@@ -1,6 +1,7 @@
 // scope: tasks that run beside the coroutine that started them, and are awaited before it ends.
 #pragma once
 
+#include <covey/core/detail/owning_ptr.hpp>
 #include <covey/core/error.hpp>
 #include <covey/task/detail/awaited_source.hpp>
 #include <covey/task/detail/ordered_task.hpp>
@@ -194,7 +195,7 @@ private:
     }
 
     std::optional<state> m_state;
-    std::unique_ptr<detail::scope_tie> m_tie;  // null unless an actor uses the scope
+    detail::owning_ptr<detail::scope_tie> m_tie;  // null unless an actor uses the scope
 
 public:
     /// Waits for all tasks; rethrows the first exception that one of them ended with. Does not ask them to stop, unless it

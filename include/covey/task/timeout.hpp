@@ -65,17 +65,6 @@ private:
     bool m_fired = false;
 };
 
-/// `stopped` means that the limit was reached if it was the timer that asked for the stop.
-[[noreturn]] inline void rethrow_as_timeout(const std::exception_ptr& failure, bool timer_asked, duration limit) {
-    try {
-        std::rethrow_exception(failure);
-    } catch (const stopped&) {
-        if (!timer_asked) throw;
-        throw error(errc::timed_out,
-                    "no result within " + std::to_string(std::chrono::duration_cast<std::chrono::milliseconds>(limit).count()) + " ms");
-    }
-}
-
 task<void> run_with_timeout(untyped_task inner, duration limit, bool is_deadline);
 /// Throws errc::timed_out for a call whose `deadline` option is negative.
 [[noreturn]] void throw_spent_deadline();

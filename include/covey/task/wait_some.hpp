@@ -1,6 +1,7 @@
 // wait_some: waits for k of n futures, and cancels none.
 #pragma once
 
+#include <covey/core/detail/dependent.hpp>
 #include <covey/core/time.hpp>
 #include <covey/task/task.hpp>
 
@@ -25,7 +26,7 @@ concept future_range = requires(const Range& all) {
 
 template <future_range Range>
 std::vector<std::size_t> ready_indices(const Range& futures) {
-    std::vector<std::size_t> ready;
+    std::vector<dependent<std::size_t, Range>> ready;
     std::size_t index = 0;
     for (const auto& each : futures) {
         if (each.is_ready()) ready.push_back(index);

@@ -1,6 +1,7 @@
 // when_any: runs tasks beside each other and gives the result of the first that ends.
 #pragma once
 
+#include <covey/core/detail/dependent.hpp>
 #include <covey/core/error.hpp>
 #include <covey/task/detail/as_task.hpp>
 #include <covey/task/detail/joins.hpp>
@@ -71,7 +72,7 @@ template <class T>
 task<indexed_winner<T>> race_vector(std::vector<task<T>> tasks) {
     static_assert(!std::is_reference_v<T>, "covey: a vector holds no references: let the tasks give pointers");
     std::vector<slot<T>> values(tasks.size());
-    std::vector<untyped_task> all;
+    std::vector<dependent<untyped_task, T>> all;
     all.reserve(tasks.size());
     for (std::size_t i = 0; i < tasks.size(); ++i) {
         submit_if_ordered(tasks[i]);

@@ -97,8 +97,8 @@ consteval bool has_member_placeholders() {
     }
 }
 
-template <class T>
-T& emplace_placeholder(std::optional<T>& slot) {
+template <class Optional, class T = typename Optional::value_type>
+T& emplace_placeholder(Optional& slot) {
     if constexpr (std::is_default_constructible_v<T>) {
         return slot.emplace();
     } else {

@@ -1,6 +1,7 @@
 // unique_ptr and shared_ptr to a polymorphic base class, and expose_derived<T>, which names the classes that they may point to.
 #pragma once
 
+#include <covey/core/detail/dependent.hpp>
 #include <covey/wire/archive.hpp>
 #include <covey/wire/detail/derived_table.hpp>
 
@@ -108,7 +109,7 @@ struct layout<std::unique_ptr<T>> : detail::polymorphic_layout {
         if (!there) return p.reset();
         const detail::base_class base = detail::describe_base<base_type>();
         const detail::derived_class& derived = load_class(in, base);
-        std::unique_ptr<void, void (*)(void*)> made(derived.make(), derived.destroy);
+        std::unique_ptr<covey::detail::dependent<void, T>, void (*)(void*)> made(derived.make(), derived.destroy);
         p.reset(static_cast<T*>(detail::base_within(base, derived, made.get())));
         derived.load(in, made.release());
     }

@@ -5,6 +5,7 @@
 #include <covey/actor/detail/delivery.hpp>
 #include <covey/actor/detail/named_method.hpp>
 #include <covey/call/detail/order_gate.hpp>
+#include <covey/core/detail/owning_ptr.hpp>
 #include <covey/task/task.hpp>
 #include <covey/wire/archive.hpp>
 #include <covey/wire/layout.hpp>
@@ -91,11 +92,11 @@ private:
 
     std::uint64_t m_number = 0;  // 0: the actor has a name
     std::uint64_t m_id = 0;      // of the handle, if it has a name
-    std::unique_ptr<call_extra> m_extra;
+    owning_ptr<call_extra> m_extra;
     std::shared_ptr<actor_state> m_actor;
     std::shared_ptr<actor_place> m_place;
-    std::unique_ptr<const refusal> m_refusal;
-    std::unique_ptr<order_gate> m_own_gate;
+    owning_ptr<const refusal> m_refusal;
+    owning_ptr<order_gate> m_own_gate;
     order_gate* m_gate = nullptr;
     const char* m_method = nullptr;
     bool m_has_begun = false;  // from then on the turn is not this one's to end
@@ -129,7 +130,7 @@ struct covey::wire::layout<covey::detail::actor_call> {
         std::uint64_t rest = 0;
         in(c.m_number, rest);
         if (rest % 2 != 0) {
-            c.m_extra = std::make_unique<covey::detail::call_extra>();
+            c.m_extra.reset(new covey::detail::call_extra());
             in(*c.m_extra);
         }
         if (c.is_named()) in(c.m_id);

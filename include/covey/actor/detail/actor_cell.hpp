@@ -94,18 +94,9 @@ public:
         m_value.reset();
         keep({});
     }
-    task<void> run_stop_hook() override {
-        close_streams();
-        if constexpr (has_on_stop<T>) {
-            try {
-                co_await run_on_stop(*m_value);
-            } catch (const stopped&) {
-                throw;
-            } catch (...) {
-                note_failed_stop(home().calls(), typeid(T));
-            }
-        }
-        co_return;
+    task<void> start_stop_hook() override {
+        if constexpr (has_on_stop<T>) return run_on_stop(*m_value);
+        return {};
     }
 
 private:

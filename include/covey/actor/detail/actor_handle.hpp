@@ -3,6 +3,7 @@
 
 #include <covey/actor/detail/actor_call.hpp>
 #include <covey/actor/detail/named_call.hpp>
+#include <covey/core/detail/owning_ptr.hpp>
 #include <covey/object/detail/handle.hpp>
 #include <covey/task/detail/untyped_task.hpp>
 
@@ -71,7 +72,7 @@ public:
     /// Copies what the arguments share with the caller.
     virtual void unshare() = 0;
     /// Prepares one attempt, and allocates the place of its result.
-    virtual untyped_task attempt(const call_options& options, actor_call&& call, std::unique_ptr<attempt_result>& result) = 0;
+    virtual untyped_task attempt(const call_options& options, actor_call&& call, owning_ptr<attempt_result>& result) = 0;
 
     order_gate& gate() noexcept { return m_gate; }
 
@@ -86,8 +87,7 @@ task<void> wait_for_local_turn(order_ticket* ticket);
 task<void> stop_actor(const actor_handle& actor);
 
 /// Repeats the call until it is answered. Both tasks throw errc::bad_argument if `to` has no name, because it is then empty.
-task<std::shared_ptr<attempt_result>> call_named(const actor_handle& to, const call_options& options,
-                                                 std::unique_ptr<named_request> request);
-task<void> tell_named(const actor_handle& to, std::unique_ptr<named_request> request);
+task<std::shared_ptr<attempt_result>> call_named(const actor_handle& to, const call_options& options, owning_ptr<named_request> request);
+task<void> tell_named(const actor_handle& to, owning_ptr<named_request> request);
 
 }  // namespace covey::detail

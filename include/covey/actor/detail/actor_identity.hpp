@@ -1,6 +1,7 @@
 // Tells apart the actors that have had one name.
 #pragma once
 
+#include <covey/core/config.hpp>
 #include <covey/core/hash.hpp>
 #include <covey/core/id.hpp>
 
@@ -33,14 +34,11 @@ struct actor_identity {
     }
 
     /// Returns false if it answers to all of them already. Beyond the limit, the oldest aliases are dropped.
-    bool adopt(const actor_identity& other) {
-        std::vector<std::uint64_t> more = other.aliases;
-        more.push_back(other.id);
-        std::erase_if(more, [this](std::uint64_t each) { return answers_to(each); });
-        aliases.insert(aliases.end(), more.begin(), more.end());
-        if (aliases.size() > max_aliases) aliases.erase(aliases.begin(), aliases.end() - max_aliases);
-        return !more.empty();
-    }
+    bool adopt(const actor_identity& other);
 };
 
 }  // namespace covey::detail
+
+#ifndef COVEY_COMPILED
+#include <covey/actor/impl/actor_identity.ipp>
+#endif

@@ -7,6 +7,7 @@
 #include <covey/actor/detail/mailbox.hpp>
 #include <covey/call/context.hpp>
 #include <covey/call/detail/call_start.hpp>
+#include <covey/core/detail/owning_ptr.hpp>
 #include <covey/core/error.hpp>
 #include <covey/task/task.hpp>
 
@@ -166,7 +167,7 @@ public:
     bool has_name() const noexcept { return (m_marks.load(std::memory_order_relaxed) & named) != 0; }
     /// Before its first turn.
     void set_name(std::string name) {
-        m_name = std::make_unique<const std::string>(std::move(name));
+        m_name.reset(new std::string(std::move(name)));
         m_marks.fetch_or(named, std::memory_order_relaxed);
     }
     /// Empty without a name.
@@ -218,7 +219,9 @@ public:
     /// With the turn: `on_stop` runs, and then nothing can call it any more.
     task<void> stop();
     /// The first half of that. See note_failed_stop for its exceptions.
-    virtual task<void> run_stop_hook() = 0;
+    task<void> run_stop_hook();
+    /// Returns an empty task if there is no `on_stop`.
+    virtual task<void> start_stop_hook() = 0;
     /// With the turn: ends the background work, and then destroys the instance.
     task<void> retire();
     /// With the turn, or when nothing runs any more.
@@ -270,7 +273,7 @@ private:
     std::atomic<std::int64_t> m_created_at{0};
     std::uint64_t m_job = 0;     // that it was made in, and to which belongs what it is told
     std::uint64_t m_number = 0;  // that it has or had; 0: no other peer has known it yet
-    std::unique_ptr<const std::string> m_name;
+    owning_ptr<std::string> m_name;
     std::atomic<listed_turn*> m_listed{nullptr};  // innermost first
     const char* m_message_method = nullptr;
     mutable spin_lock m_lock;  // of m_object, m_background, m_number and m_listed

@@ -1,6 +1,7 @@
 // The calls and senders that wait for the actors of a peer.
 #pragma once
 
+#include <covey/core/detail/owning_ptr.hpp>
 #include <covey/core/detail/spin_lock.hpp>
 #include <covey/core/function.hpp>
 #include <covey/object/detail/handle.hpp>
@@ -75,7 +76,7 @@ private:
     wait_list& m_list;
     listed_wait* m_previous = nullptr;
     listed_wait* m_next = nullptr;
-    std::unique_ptr<std::string> m_cycle;
+    owning_ptr<std::string> m_cycle;
 };
 
 /// While it is not empty, it has the peer's deadlock_watch look at it periodically. It may outlive its peer. Thread-safe.

@@ -5,6 +5,7 @@
 #include <covey/actor/detail/actor_work.hpp>
 #include <covey/actor/detail/method_run.hpp>
 #include <covey/call/tell.hpp>
+#include <covey/core/detail/owning_ptr.hpp>
 #include <covey/task/timeout.hpp>
 
 #include <memory>
@@ -45,27 +46,12 @@ public:
 
     template <class... Args>
     static task<result> call(const actor_handle& to, const method& what, server there, const call_options& options, Args&&... args) {
-        const bool has_effect = !what.traits.is_const && !options.idempotent;
-        if (to.local != nullptr) {
-            order_ticket* ticket = nullptr;
-            task<result> running = call_local(order_ticket(to.local.get(), &ticket), to.local, &what, has_effect,
-                                              values_at_call<values>(std::forward<Args>(args)...));
-            if (options.deadline != duration::zero()) return as_ordered(with_deadline(std::move(running), options.deadline), ticket);
-            return as_ordered(std::move(running), ticket);
+        if constexpr (needs_snapshot<values>) {
+            return route(to, what, there, options, std::forward<Args>(args)...);
+        } else {
+            // One instantiation serves arguments of all types.
+            return route(to, what, there, options, static_cast<wire::kept_t<std::decay_t<Ps>>>(std::forward<Args>(args))...);
         }
-        if (to.remote == nullptr) {
-            std::unique_ptr<named_request> made = request::make(there, values_at_call<values>(std::forward<Args>(args)...));
-            made->gate().has_effect = has_effect;
-            task<std::shared_ptr<attempt_result>> calling = call_named(to, options, std::move(made));
-            order_ticket* const ticket = ticket_of(calling);
-            return as_ordered(typed_attempt_result<result>::read(std::move(calling)), ticket);
-        }
-        const task_context* const caller = running_context();
-        const object_id id = id_of(*to.remote);
-        actor_call sent(numbered_actor{id.number, caller != nullptr ? caller->turn : nullptr});
-        order_ticket* const ticket = sent.order_by(to.remote.get());
-        sent.gate()->has_effect = has_effect;
-        return as_ordered(start_erased<awaited_call>(on(id.owner, options), there, std::move(sent), std::forward<Args>(args)...), ticket);
     }
 
     /// `opener` runs the message if the actor is local.
@@ -123,8 +109,8 @@ public:
 private:
     class request final : public named_request {
     public:
-        COVEY_NOINLINE static std::unique_ptr<named_request> make(server there, values&& arguments) {
-            return std::unique_ptr<named_request>(new request(there, std::move(arguments)));
+        COVEY_NOINLINE static owning_ptr<named_request> make(server there, values&& arguments) {
+            return owning_ptr<named_request>(new request(there, std::move(arguments)));
         }
 
     private:
@@ -132,7 +118,7 @@ private:
 
         bool can_repeat() const noexcept override { return wire::copyable<values>; }
         void unshare() override { wire::detail::unshare_each(m_arguments); }
-        untyped_task attempt(const call_options& options, actor_call&& sent, std::unique_ptr<attempt_result>& place) override {
+        untyped_task attempt(const call_options& options, actor_call&& sent, owning_ptr<attempt_result>& place) override {
             auto* const typed = new typed_attempt_result<result>;
             place.reset(typed);
             values copy = copied_or_moved(m_arguments, true);
@@ -145,6 +131,31 @@ private:
         server m_server;
         values m_arguments;
     };
+
+    template <class... Args>
+    static task<result> route(const actor_handle& to, const method& what, server there, const call_options& options, Args&&... args) {
+        const bool has_effect = !what.traits.is_const && !options.idempotent;
+        if (to.local != nullptr) {
+            order_ticket* ticket = nullptr;
+            task<result> running = call_local(order_ticket(to.local.get(), &ticket), to.local, &what, has_effect,
+                                              values_at_call<values>(std::forward<Args>(args)...));
+            if (options.deadline != duration::zero()) return as_ordered(with_deadline(std::move(running), options.deadline), ticket);
+            return as_ordered(std::move(running), ticket);
+        }
+        if (to.remote == nullptr) {
+            owning_ptr<named_request> made = request::make(there, values_at_call<values>(std::forward<Args>(args)...));
+            made->gate().has_effect = has_effect;
+            task<std::shared_ptr<attempt_result>> calling = call_named(to, options, std::move(made));
+            order_ticket* const ticket = ticket_of(calling);
+            return as_ordered(typed_attempt_result<result>::read(std::move(calling)), ticket);
+        }
+        const task_context* const caller = running_context();
+        const object_id id = id_of(*to.remote);
+        actor_call sent(numbered_actor{id.number, caller != nullptr ? caller->turn : nullptr});
+        order_ticket* const ticket = sent.order_by(to.remote.get());
+        sent.gate()->has_effect = has_effect;
+        return as_ordered(start_erased<awaited_call>(on(id.owner, options), there, std::move(sent), std::forward<Args>(args)...), ticket);
+    }
 
     static task<result> call_local(order_ticket ticket, std::shared_ptr<actor_state> actor, const method* what, bool has_effect,
                                    values arguments) {

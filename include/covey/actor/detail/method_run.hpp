@@ -5,6 +5,7 @@
 #include <covey/actor/detail/actor_state.hpp>
 #include <covey/call/context.hpp>
 #include <covey/call/detail/refusal.hpp>
+#include <covey/core/detail/maybe.hpp>
 #include <covey/object/detail/handle.hpp>
 #include <covey/task/detail/untyped_task.hpp>
 #include <covey/wire/codec.hpp>
@@ -134,7 +135,7 @@ private:
     thunk m_method;
     std::tuple<Ps&&...> m_arguments;
     slot<typename Signature::awaited> m_returned;
-    std::optional<value_or_monostate<result>> m_result;
+    maybe<value_or_monostate<result>> m_result;
 };
 
 }  // namespace covey::detail

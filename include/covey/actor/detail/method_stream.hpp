@@ -3,6 +3,7 @@
 
 #include <covey/actor/detail/actor_call.hpp>
 #include <covey/actor/detail/actor_state.hpp>
+#include <covey/core/detail/owning_ptr.hpp>
 #include <covey/task/task.hpp>
 
 #include <memory>
@@ -43,8 +44,7 @@ private:
     /// These require the turn.
     void attach(std::shared_ptr<actor_state> to, peer_id caller);
     void close() noexcept;
-    static task<void> close_in_turn(std::shared_ptr<actor_state> at, std::shared_ptr<actor_place> place,
-                                    std::unique_ptr<method_stream> self);
+    static task<void> close_in_turn(std::shared_ptr<actor_state> at, std::shared_ptr<actor_place> place, owning_ptr<method_stream> self);
     /// Returns false if it ran inside the turn of a method that waits for it.
     task<bool> step_in_turn();
 

@@ -12,9 +12,7 @@ namespace covey::detail {
 /// Saved bytes hold no references, so this list is stored and sent with them. Decode the bytes under `reading_handles`.
 using saved_objects = std::vector<any_object>;
 
-inline void add_objects(saved_objects& to, const inner_objects& more) {
-    for (const auto& each : more) to.push_back({each});
-}
+void add_objects(saved_objects& to, const inner_objects& more);
 
 /// Replicates those of the objects, and of the objects inside them, that would be lost with this peer. Makes fewer copies until there are
 /// enough peers, and logs a failure.

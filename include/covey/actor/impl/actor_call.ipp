@@ -21,11 +21,11 @@ COVEY_INLINE actor_call::actor_call(actor_call&&) noexcept = default;
 COVEY_INLINE actor_call& actor_call::operator=(actor_call&& other) noexcept {
     std::swap(m_number, other.m_number);
     std::swap(m_id, other.m_id);
-    m_extra.swap(other.m_extra);
+    std::swap(m_extra, other.m_extra);
     m_actor.swap(other.m_actor);
     m_place.swap(other.m_place);
-    m_refusal.swap(other.m_refusal);
-    m_own_gate.swap(other.m_own_gate);
+    std::swap(m_refusal, other.m_refusal);
+    std::swap(m_own_gate, other.m_own_gate);
     std::swap(m_gate, other.m_gate);
     std::swap(m_has_begun, other.m_has_begun);
     return *this;

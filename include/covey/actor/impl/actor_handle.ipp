@@ -43,7 +43,7 @@ inline task<void> run_named_attempt(untyped_task attempt, std::shared_ptr<attemp
     co_await std::move(attempt);
 }
 
-inline task<std::shared_ptr<attempt_result>> repeat_named_call(named_call call, std::unique_ptr<named_request> request) {
+inline task<std::shared_ptr<attempt_result>> repeat_named_call(named_call call, owning_ptr<named_request> request) {
     const task_context& caller = co_await get_context();
     const actor_turn* const turn = caller.turn;
     order_gate& gate = request->gate();
@@ -61,9 +61,9 @@ inline task<std::shared_ptr<attempt_result>> repeat_named_call(named_call call, 
         }
         try {
             actor_call sent = call.travelling(turn, &gate);
-            std::unique_ptr<attempt_result> allocated;
+            owning_ptr<attempt_result> allocated;
             untyped_task attempt = request->attempt(options, std::move(sent), allocated);
-            const std::shared_ptr<attempt_result> result = std::move(allocated);
+            const std::shared_ptr<attempt_result> result(allocated.release());
             task<void> running = call.limit(run_named_attempt(std::move(attempt), result), options.deadline);
             co_await std::move(running);
             call.is_answered();
@@ -85,7 +85,7 @@ inline task<std::shared_ptr<attempt_result>> repeat_named_call(named_call call, 
     }
 }
 
-inline task<void> queue_named_call(std::shared_ptr<named_handle> to, std::unique_ptr<named_request> request) {
+inline task<void> queue_named_call(std::shared_ptr<named_handle> to, owning_ptr<named_request> request) {
     request->unshare();
     order_gate& gate = request->gate();
     if (!gate.try_start()) co_await gate.wait();
@@ -109,14 +109,14 @@ inline task<void> queue_named_call(std::shared_ptr<named_handle> to, std::unique
 }
 
 COVEY_INLINE task<std::shared_ptr<attempt_result>> call_named(const actor_handle& to, const call_options& options,
-                                                              std::unique_ptr<named_request> request) {
+                                                              owning_ptr<named_request> request) {
     if (to.named == nullptr) return refuse_empty_handle<std::shared_ptr<attempt_result>>();
     order_ticket& ticket = request->gate().ticket();
     ticket.set_target(to.named.get());
     return as_ordered(repeat_named_call(named_call(to.named, options), std::move(request)), &ticket);
 }
 
-COVEY_INLINE task<void> tell_named(const actor_handle& to, std::unique_ptr<named_request> request) {
+COVEY_INLINE task<void> tell_named(const actor_handle& to, owning_ptr<named_request> request) {
     if (to.named == nullptr) return refuse_empty_handle<void>();
     order_ticket& ticket = request->gate().ticket();
     ticket.set_target(to.named.get());

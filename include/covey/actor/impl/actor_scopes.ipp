@@ -118,7 +118,7 @@ class member_tie final : public linked_tie {
 public:
     explicit member_tie(actor_state& owner, stop_token of_method = {}) : m_owner(owner.background()), m_of_method(of_method) {}
 
-    static std::unique_ptr<scope_tie> make(actor_state& owner) { return std::make_unique<member_tie>(owner); }
+    static owning_ptr<scope_tie> make(actor_state& owner) { return std::make_unique<member_tie>(owner); }
 
     void adapt(task_context& context) override {
         const task_context* const running = running_context();
@@ -148,7 +148,7 @@ public:
         m_turn.has_ended = &link()->has_method_ended;
     }
 
-    static std::unique_ptr<scope_tie> make(const actor_turn& turn, const void* scope) {
+    static owning_ptr<scope_tie> make(const actor_turn& turn, const void* scope) {
         if (turn.actor == nullptr || turn.has_ended != nullptr) return nullptr;
         const listed_turn* method = nullptr;  // the caller is part of it, so it stays
         turn.actor->for_each_turn([&](const listed_turn& each) { method = &each.turn == &turn ? &each : method; });

@@ -186,6 +186,17 @@ COVEY_INLINE task<void> actors::on_drain() {
     co_await when_all(stop_one_by_one(&unnamed, &done), stop_rest_together(&unnamed, &done, time_left / 5));
 }
 
+COVEY_INLINE task<void> actor_state::run_stop_hook() {
+    close_streams();
+    try {
+        if (task<void> hook = start_stop_hook()) co_await std::move(hook);
+    } catch (const stopped&) {
+        throw;
+    } catch (...) {
+        note_failed_stop(home().calls(), type());
+    }
+}
+
 // ---- turns
 
 COVEY_INLINE actor_state::actor_state(std::shared_ptr<actors> home, const std::type_info& type, std::size_t mailbox_max)

@@ -17,7 +17,7 @@ namespace covey::detail {
 struct saved_marks final : saved_turn {
     saved_marks() noexcept { turn = &copy; }
 
-    static void save(const actor_turn& innermost, std::unique_ptr<saved_turn>& to) {
+    static void save(const actor_turn& innermost, owning_ptr<saved_turn>& to) {
         if (to == nullptr) to = std::make_unique<saved_marks>();
         auto& self = static_cast<saved_marks&>(*to);
         self.marks = marks_of(&innermost);
@@ -56,14 +56,14 @@ COVEY_INLINE void actor_state::close_streams() noexcept {
 }
 
 COVEY_INLINE task<void> method_stream::close_in_turn(std::shared_ptr<actor_state> at, std::shared_ptr<actor_place> place,
-                                                     std::unique_ptr<method_stream> self) {
+                                                     owning_ptr<method_stream> self) {
     if (place != nullptr) co_await at->wait(std::move(place));
     const held_turn turn(*at);
     self->close();
 }
 
 COVEY_INLINE void method_stream::release(method_stream* self) noexcept {
-    std::unique_ptr<method_stream> owned(self);
+    owning_ptr<method_stream> owned(self);
     const std::shared_ptr<actor_state> at = self->m_actor;
     call_service* const calls = at != nullptr ? at->home().calls() : nullptr;
     if (calls == nullptr) return;  // never opened, or closed with the peer

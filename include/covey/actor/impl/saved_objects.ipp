@@ -32,4 +32,8 @@ COVEY_INLINE task<void> replicate_local_objects(saved_objects all, std::size_t c
     }
 }
 
+COVEY_INLINE void add_objects(saved_objects& to, const inner_objects& more) {
+    for (const auto& each : more) to.push_back({each});
+}
+
 }  // namespace covey::detail

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <covey/call/trace.hpp>
+#include <covey/core/detail/owning_ptr.hpp>
 #include <covey/core/detail/spin_lock.hpp>
 #include <covey/task/detail/awaited_source.hpp>
 #include <covey/task/detail/race.hpp>
@@ -23,7 +24,7 @@ struct saved_turn {
     bool is_reentrant = false;  ///< one of its actors on this peer admits calls into the turn
 };
 /// Creates or updates the copy. The actor module sets this.
-inline void (*save_turn)(const actor_turn& turn, std::unique_ptr<saved_turn>& to) = nullptr;
+inline void (*save_turn)(const actor_turn& turn, owning_ptr<saved_turn>& to) = nullptr;
 
 /// Reads one item at a time. A step begins on the reader's thread, under a copy of its context with another stop token.
 class background_reader : work_item, public std::enable_shared_from_this<background_reader> {
@@ -61,7 +62,7 @@ private:
     awaited_source m_stop{m_keeping.get_token()};
     task_context m_context;
     trace_context m_trace;
-    std::unique_ptr<saved_turn> m_turn;
+    owning_ptr<saved_turn> m_turn;
     std::optional<root_task<void>> m_step;
     event m_idle{true};
 

@@ -8,6 +8,8 @@
 #include <covey/call/detail/served.hpp>
 #include <covey/call/detail/snapshot.hpp>
 #include <covey/core/bytes.hpp>
+#include <covey/core/detail/maybe.hpp>
+#include <covey/core/detail/owning_ptr.hpp>
 #include <covey/task/detail/outcome.hpp>
 #include <covey/task/detail/untyped_task.hpp>
 #include <covey/task/frame_pool.hpp>
@@ -17,7 +19,6 @@
 #include <covey/wire/held_view.hpp>
 
 #include <memory>
-#include <optional>
 #include <tuple>
 #include <type_traits>
 #include <utility>
@@ -65,7 +66,7 @@ private:
 };
 
 /// Serves a call of another peer: every outcome but an exception becomes an answer.
-task<void> serve_run(served_call& call, std::unique_ptr<function_run> run, bytes_view arguments);
+task<void> serve_run(served_call& call, owning_ptr<function_run> run, bytes_view arguments);
 
 /// Values that cannot be copied (a stream is none that can) are never needed again.
 template <class Values>
@@ -174,8 +175,8 @@ private:
     }
 
     F m_f;
-    std::optional<values> m_arguments;
-    std::optional<value_or_monostate<result>> m_result;
+    maybe<values> m_arguments;
+    maybe<value_or_monostate<result>> m_result;
     slot<typename Signature::awaited> m_returned;
     const values* const m_from = nullptr;
     const bool m_again = false;

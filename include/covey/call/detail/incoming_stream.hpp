@@ -61,7 +61,6 @@ public:
     struct close {
         void operator()(incoming_stream* s) const noexcept { s->leave(); }
     };
-    using handle = std::unique_ptr<incoming_stream, close>;
 
     // For the channel.
 

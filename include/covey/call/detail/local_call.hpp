@@ -7,6 +7,7 @@
 #include <covey/call/function_table.hpp>
 #include <covey/call/statistics.hpp>
 #include <covey/call/trace.hpp>
+#include <covey/core/detail/owning_ptr.hpp>
 #include <covey/core/time.hpp>
 #include <covey/task/context.hpp>
 #include <covey/task/task.hpp>
@@ -62,9 +63,9 @@ covey::task<void> run_here(call_service& service, const function_entry& entry, f
 
 /// The same for a call with a deadline. As on another peer, the caller gets errc::timed_out on time even if the function keeps running.
 /// Await it as control work; `caller` is the context for the function. Returns `run` with its result.
-covey::task<std::unique_ptr<function_run>> run_here_until_deadline(call_service& service, const function_entry& entry,
-                                                                   std::unique_ptr<function_run> run, const call_terms& terms,
-                                                                   const task_context& caller, time_point offered);
+covey::task<owning_ptr<function_run>> run_here_until_deadline(call_service& service, const function_entry& entry,
+                                                              owning_ptr<function_run> run, const call_terms& terms,
+                                                              const task_context& caller, time_point offered);
 
 /// The same for a function that shares state with its caller. At the deadline it is asked to stop, and errc::timed_out follows its end.
 covey::task<void> run_here_in_time(call_service& service, const function_entry& entry, function_run& run, const call_terms& terms,

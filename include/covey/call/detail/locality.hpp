@@ -1,7 +1,7 @@
 // Where the bytes lie that a call will read, so that it can go there instead of them coming to it.
 #pragma once
 
-#include <covey/core/detail/algorithm.hpp>
+#include <covey/core/config.hpp>
 #include <covey/core/id.hpp>
 
 #include <cstddef>
@@ -19,14 +19,7 @@ public:
     /// The others would hardly weigh more, whatever a call refers to.
     static constexpr std::size_t peers_max = 64;
 
-    void add(peer_id who, std::uint64_t bytes) {
-        const auto at = std::find_if(m_all.begin(), m_all.end(), [who](const auto& each) { return each.first == who; });
-        if (at != m_all.end()) {
-            at->second += bytes;
-        } else if (m_all.size() < peers_max) {
-            m_all.emplace_back(who, bytes);
-        }
-    }
+    void add(peer_id who, std::uint64_t bytes);
     const std::vector<std::pair<peer_id, std::uint64_t>>& all() const noexcept { return m_all; }
 
 private:
@@ -73,3 +66,7 @@ locality locality_of(const std::tuple<Ts...>& arguments) {
 }
 
 }  // namespace covey::detail
+
+#ifndef COVEY_COMPILED
+#include <covey/call/impl/locality.ipp>
+#endif

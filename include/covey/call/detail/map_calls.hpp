@@ -4,24 +4,25 @@
 #include <covey/call/detail/byte_window.hpp>
 #include <covey/call/detail/failed_input.hpp>
 #include <covey/call/detail/input_queue.hpp>
+#include <covey/call/detail/map_source.hpp>
 #include <covey/call/detail/value_size.hpp>
 #include <covey/call/remote.hpp>
 #include <covey/call/result.hpp>
+#include <covey/core/detail/maybe.hpp>
 
-#include <optional>
 #include <string_view>
 #include <utility>
 
 namespace covey::detail {
 
-/// How one input ended.
 template <class R>
-struct map_outcome {
-    map_outcome(std::size_t place, byte_window* window) noexcept : index(place), bytes(window) {}
+struct map_outcome final : any_outcome {
+    using any_outcome::any_outcome;
 
-    std::size_t index;
-    byte_window::claim bytes;  ///< before the result, so that it is released after it
-    result<R> ended;
+    /// Once.
+    result<R> take() { return failure != nullptr ? result<R>(std::move(failure)) : result<R>(std::move(*value)); }
+
+    maybe<value_or_monostate<R>> value;
 };
 
 struct map_terms {
@@ -59,7 +60,7 @@ public:
 
     /// Makes the call for the next input and sets `one`, which stays empty if there is none. Throws what reading the inputs throws,
     /// and on a stop request. `one` must outlive the task.
-    task<void> call_next(std::optional<outcome>* one) {
+    task<void> call_next(outcome_ptr* one) {
         const task_context& here = co_await get_context();
         byte_window::claim input_bytes(m_input_window ? &*m_input_window : nullptr);
         async_mutex::guard is_reading;
@@ -71,8 +72,9 @@ public:
         auto next = co_await next_input(m_inputs);
         if (!next) co_return;
 
-        outcome& out = one->emplace(next->first, m_result_window ? &*m_result_window : nullptr);
-        std::optional<typename signature::values> arguments;
+        outcome& out = *new outcome(next->first, m_result_window ? &*m_result_window : nullptr);
+        one->reset(&out);
+        maybe<typename signature::values> arguments;
         try {
             if constexpr (takes_input && signature::may_slice) signature::refuse_sliced(next->second);
             if constexpr (takes_input) arguments.emplace(std::move(next->second));
@@ -89,16 +91,16 @@ public:
             }
             if constexpr (std::is_void_v<value>) {
                 co_await start(next->second, arguments, gate);
-                out.ended = std::monostate{};
+                out.value.emplace();
             } else {
-                out.ended = co_await start(next->second, arguments, gate);
+                out.value.emplace(co_await start(next->second, arguments, gate));
             }
         } catch (...) {
             if (here.stop.stop_requested()) throw;  // that is for the whole map, and no outcome of this input
-            out.ended = named(std::current_exception(), out.index, arguments ? &*arguments : nullptr);
+            out.failure = named(std::current_exception(), out.index, arguments ? &*arguments : nullptr);
         }
         if constexpr (!always_small<value>) {
-            if (m_result_window) out.bytes.settle(out.ended ? size_in_memory(*out.ended) : 0);
+            if (m_result_window) out.bytes.settle(out.value ? size_in_memory(*out.value) : 0);
         }
     }
 
@@ -118,7 +120,7 @@ private:
     static constexpr bool is_stored = !signature::template accepts<input&&> && signature::arity == 1 && is_stored_input<input>;
     static constexpr bool bounds_inputs = takes_input && !always_small<typename signature::values>;
 
-    auto start([[maybe_unused]] input& each, [[maybe_unused]] const std::optional<typename signature::values>& arguments,
+    auto start([[maybe_unused]] input& each, [[maybe_unused]] const maybe<typename signature::values>& arguments,
                [[maybe_unused]] start_gate* gate) const {
         if constexpr (takes_input) {
             return remote_call<awaited_call<signature>, typename target::kept, const typename signature::values&>(
@@ -134,7 +136,7 @@ private:
     const F m_f;
     const map_terms m_terms;
     async_mutex m_reading;
-    std::optional<byte_window> m_input_window, m_result_window;
+    maybe<byte_window> m_input_window, m_result_window;
 };
 #pragma GCC diagnostic pop
 

@@ -1,8 +1,10 @@
 // A running map as the compiled code that drives it sees it.
 #pragma once
 
+#include <covey/call/detail/byte_window.hpp>
 #include <covey/call/detail/call_target.hpp>
 #include <covey/call/detail/function_run.hpp>
+#include <covey/core/detail/owning_ptr.hpp>
 
 #include <exception>
 #include <optional>
@@ -20,7 +22,7 @@ class result_order;
 
 /// Lets a peer make calls that another peer has encoded, for the functions of one type. Registers itself during static initialization.
 struct call_decoder {
-    using function = std::unique_ptr<function_run> (*)(const function_entry& entry, bytes_view call);
+    using function = owning_ptr<function_run> (*)(const function_entry& entry, bytes_view call);
 
     call_decoder(const char* type_name, function how) noexcept;
     /// Returns null unless exactly one decoder has this key.
@@ -41,11 +43,11 @@ struct call_decoder_of {
             return Kept::decode(entry, call);
         }
     }
-    static std::unique_ptr<function_run> decode(const function_entry& entry, bytes_view call) {
+    static owning_ptr<function_run> decode(const function_entry& entry, bytes_view call) {
         const Kept f = function_of(entry, call);
         auto values = wire::make_placeholder<typename Signature::values>();
         wire::decode_into(call, std::get<0>(values));
-        std::unique_ptr<function_run> run(new run_of<Signature, Kept>(f, values, false, false));
+        owning_ptr<function_run> run(new run_of<Signature, Kept>(f, values, false, false));
         run->own_arguments();
         return run;
     }
@@ -69,11 +71,26 @@ concept range_function =
      (std::is_same_v<Input, std::string> && (std::is_same_v<typename Signature::values, std::tuple<std::string>> ||
                                              std::is_same_v<typename Signature::values, std::tuple<wire::kept_t<std::string_view>>>)));
 
-/// The inputs and results of one map. Thread-safe.
+/// How one input ended, without the type of its result.
+struct any_outcome : recycled_frame {
+    any_outcome(std::size_t place, byte_window* window) noexcept : index(place), bytes(window) {}
+    any_outcome(const any_outcome&) = delete;
+    any_outcome& operator=(const any_outcome&) = delete;
+    virtual ~any_outcome() = default;
+
+    std::size_t index;
+    byte_window::claim bytes;    ///< released after the result
+    std::exception_ptr failure;  ///< null: there is a result
+};
+using outcome_ptr = owning_ptr<any_outcome>;
+
+/// The typed side of one map. Thread-safe.
 class map_source {
 public:
-    /// Makes one call after another until the inputs run out.
-    virtual task<void> run_lane() = 0;
+    /// See map_calls.
+    virtual task<void> call_next(outcome_ptr* one) = 0;
+    /// Hands an outcome of this source to the map's caller.
+    virtual void deliver(any_outcome& one) = 0;
     /// Returns how many inputs have not been taken; 0 if that is unknown.
     virtual std::uint64_t unsent() = 0;
     /// Returns null unless the results are used in the order of the inputs.
@@ -87,15 +104,26 @@ public:
     virtual range_support ranges() = 0;
     /// Takes an input, sets `index` and appends the encoded call, which may throw. Returns false if no input is left.
     virtual bool encode_next(std::size_t& index, byte_buffer& out) = 0;
-    /// Takes the encoded result of an input, or its final error and, if there is one, its encoded call. The bytes must outlive the task.
-    /// Throws what ends the map.
-    virtual task<void> finish(std::size_t index, bytes_view value, std::exception_ptr failure) = 0;
+    /// Returns the outcome of an input of a range, whose `bytes` are its encoded result, or after a failure its encoded call, if any.
+    virtual outcome_ptr decode(std::size_t index, bytes_view bytes, std::exception_ptr failure) = 0;
 
 protected:
     ~map_source() = default;
 };
 
-/// Runs all inputs. `inputs` is their number, or SIZE_MAX. The arguments must outlive the task.
-task<void> run_map(map_source& source, const map_options& options, std::size_t inputs);
+/// What a map does with each result.
+enum class map_sink : std::uint8_t { stores, drops, runs_user_code };
+
+/// What the types and the range of a map decide.
+struct map_shape {
+    std::uint64_t size;      ///< of the range; UINT64_MAX: unknown
+    bool has_plain_inputs;   ///< see plain_inputs
+    bool has_small_results;  ///< many may wait in a buffer
+    bool keeps_errors;       ///< what a call throws is its result
+    map_sink sink;
+};
+
+/// Runs all inputs. The arguments must outlive the task.
+task<void> run_map(map_source* source, const map_options* options, map_shape shape);
 
 }  // namespace covey::detail

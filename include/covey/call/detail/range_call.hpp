@@ -5,6 +5,7 @@
 #include <covey/call/detail/map_source.hpp>
 #include <covey/call/detail/range_plan.hpp>
 #include <covey/call/detail/typed_call.hpp>
+#include <covey/core/detail/owning_ptr.hpp>
 #include <covey/task/stream.hpp>
 
 namespace covey::detail {
@@ -37,7 +38,7 @@ public:
         : typed_call(true, true, false), m_entry(entry), m_decoder(decoder), m_call(as_bytes_view(call)) {}
 
     locality near() const override { return {}; }
-    std::unique_ptr<function_run> here(bool) override { return m_decoder.decode(m_entry, m_call); }
+    owning_ptr<function_run> here(bool) override { return m_decoder.decode(m_entry, m_call); }
     void encode(byte_buffer& out, const function_entry&, wire::apart_output*) const override { out.append(m_call); }
     std::uint8_t unused_optionals() const noexcept override { return 0; }
     void deliver(bytes_view body) override { m_result = as_text(body); }

@@ -174,7 +174,7 @@ stream<typename Signature::item> remote_stream_call(call_options options, reques
         co_return;
     }
     std::shared_ptr<call_channel> channel = co_await call.service.connect(call.target, call.terms.deadline, entry);
-    incoming_stream::handle items;
+    std::unique_ptr<stream_call<Signature, F>, incoming_stream::close> items;
     if constexpr (Signature::reads_stream) {
         auto written = std::move(std::get<Signature::stream_place()>(arguments));
         auto* const both_ways = new stream_call<Signature, F>(entry, std::move(f.value), std::move(arguments), call.terms, context);

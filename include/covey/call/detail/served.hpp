@@ -8,6 +8,7 @@
 #include <covey/call/function_table.hpp>
 #include <covey/call/options.hpp>
 #include <covey/call/statistics.hpp>
+#include <covey/core/detail/owning_ptr.hpp>
 #include <covey/core/function.hpp>
 #include <covey/task/schedule.hpp>
 #include <covey/task/stop.hpp>
@@ -72,7 +73,7 @@ public:
         m_context.use(std::move(what));
     }
     /// For the reading thread: this peer's scheduler starts the call, or returns it to the caller.
-    void set_stolen(std::unique_ptr<detail::stolen_call> stolen) noexcept;
+    void set_stolen(detail::owning_ptr<detail::stolen_call> stolen) noexcept;
     /// False: it has what it needs. Else `wait_for_place` is awaited before `begin`.
     bool has_to_wait() const noexcept { return m_place != nullptr || m_was_offered; }
     covey::task<void> wait_for_place();
@@ -214,14 +215,14 @@ private:
     bytes_view m_arguments;
     const std::shared_ptr<detail::once_entry> m_once;  // null: it may run any number of times
     const bool m_is_first;
-    detail::resource_place* m_place = nullptr;      // of m_context, if it has to wait for that
-    std::unique_ptr<detail::credit_gate> m_credit;  // of a stream, from before it begins to its end
+    detail::resource_place* m_place = nullptr;         // of m_context, if it has to wait for that
+    detail::owning_ptr<detail::credit_gate> m_credit;  // of a stream, from before it begins to its end
     std::shared_ptr<detail::argument_items> m_argument;
-    std::unique_ptr<detail::stolen_call> m_stolen;
+    detail::owning_ptr<detail::stolen_call> m_stolen;
     enum : unsigned { has_argument = 1, is_stopped = 2 };
     std::atomic<unsigned> m_argument_state{0};  // who stops the call looks at m_argument only once it is there
     cancellation m_stop;
-    std::unique_ptr<stop_callback<stop_forwarder>> m_on_peer_stop;  // set once it is detached
+    detail::owning_ptr<stop_callback<stop_forwarder>> m_on_peer_stop;  // set once it is detached
     task_context m_task;
     trace_context m_trace;            // within the caller's span; none: the call is not traced
     std::uint64_t m_parent_span = 0;  // the caller's

@@ -4,6 +4,7 @@
 #include <covey/call/detail/changeable.hpp>
 #include <covey/call/detail/wrapped_function.hpp>
 #include <covey/call/remote.hpp>
+#include <covey/core/detail/owning_ptr.hpp>
 #include <covey/core/function.hpp>
 
 #include <array>
@@ -272,14 +273,14 @@ public:
 
     /// The values are offered until this is destroyed.
     F open(call_service& calls) {
-        m_offer = std::make_unique<shared_offer>(calls, m_values);
+        m_offer.reset(new shared_offer(calls, m_values));
         return m_make(m_offer->key());
     }
 
 private:
     unique_function<F(shared_key)> m_make;
     std::shared_ptr<shared_values> m_values;
-    std::unique_ptr<shared_offer> m_offer;
+    owning_ptr<shared_offer> m_offer;
 };
 /// @}
 

@@ -9,13 +9,14 @@
 #include <covey/call/detail/request_ptr.hpp>
 #include <covey/call/detail/start_gate.hpp>
 #include <covey/call/options.hpp>
+#include <covey/core/detail/maybe.hpp>
+#include <covey/core/detail/owning_ptr.hpp>
 #include <covey/task/detail/outcome.hpp>
 #include <covey/task/task.hpp>
 #include <covey/wire/codec.hpp>
 
 #include <cstdint>
 #include <memory>
-#include <optional>
 #include <type_traits>
 #include <utility>
 
@@ -31,7 +32,7 @@ public:
     virtual locality near() const = 0;
 
     /// For this very peer: the function with its arguments. `again`: there may be another attempt.
-    virtual std::unique_ptr<function_run> here(bool again) = 0;
+    virtual owning_ptr<function_run> here(bool again) = 0;
     /// For another one: appends closure and arguments, but for large ones if `apart` is there to name them. May throw.
     virtual void encode(byte_buffer& out, const function_entry& entry, wire::apart_output* apart) const = 0;
     virtual std::uint8_t unused_optionals() const noexcept = 0;
@@ -46,7 +47,7 @@ public:
     const bool has_large_arguments;  ///< some may be
 
     /// What has run here, if that was the last attempt.
-    std::unique_ptr<function_run> ran;
+    owning_ptr<function_run> ran;
     start_gate* gate = nullptr;  ///< optional
 
 protected:
@@ -67,7 +68,7 @@ task<void> make_call(std::shared_ptr<call_channel> channel, const function_entry
 
 template <class Result>
 void discard_result(bytes_view body) {
-    std::optional<Result> result;
+    maybe<Result> result;
     wire::decode_into(body, wire::detail::emplace_placeholder(result));
 }
 
@@ -81,8 +82,8 @@ public:
         : typed_call(awaited, wire::copyable<std::remove_cvref_t<Arguments>>, Signature::large_arguments), m_f(f), m_arguments(arguments) {}
 
     locality near() const override { return locality_of(m_arguments); }
-    std::unique_ptr<function_run> here(bool again) override {
-        return std::unique_ptr<function_run>(new run(m_f, m_arguments, std::is_reference_v<Arguments> || again, !is_awaited));
+    owning_ptr<function_run> here(bool again) override {
+        return owning_ptr<function_run>(new run(m_f, m_arguments, std::is_reference_v<Arguments> || again, !is_awaited));
     }
     void encode(byte_buffer& out, const function_entry& entry, [[maybe_unused]] wire::apart_output* apart) const override {
         encode_call(out, entry, m_f, m_arguments, Signature::large_arguments ? apart : nullptr);
@@ -125,7 +126,7 @@ private:
 
     const F& m_f;
     const std::remove_reference_t<Arguments>& m_arguments;
-    std::optional<value_or_monostate<result>> m_result;
+    maybe<value_or_monostate<result>> m_result;
 };
 
 }  // namespace covey::detail

@@ -24,7 +24,7 @@
 namespace covey::detail {
 
 /// Throws nothing. `caller`: the span that it was told in.
-inline task<void> run_told_here(call_service& service, const function_entry& entry, std::unique_ptr<function_run> run, trace_context caller,
+inline task<void> run_told_here(call_service& service, const function_entry& entry, owning_ptr<function_run> run, trace_context caller,
                                 std::shared_ptr<resource_place> taken) {
     task_context outer = co_await get_context();
     if (caller) outer.trace = &caller;
@@ -126,8 +126,8 @@ private:
     task<void> reserve();
     task<void> send();
     task<void> take_local_resources() { terms.taken = co_await place_here(service, m_entry, terms); }
-    task<void> tell_here(std::unique_ptr<function_run> function);
-    task<void> run_until_deadline(std::unique_ptr<function_run> function, time_point queued_at) {
+    task<void> tell_here(owning_ptr<function_run> function);
+    task<void> run_until_deadline(owning_ptr<function_run> function, time_point queued_at) {
         m_call.ran = co_await run_here_until_deadline(service, m_entry, std::move(function), terms, m_local, queued_at);
     }
     /// Waits until the next attempt may begin, or rethrows `failure` if there is none.
@@ -252,7 +252,7 @@ inline task<void> attempts::send() {
     co_await remote_awaiter(std::move(channel), m_entry, m_call, terms);
 }
 
-inline task<void> attempts::tell_here(std::unique_ptr<function_run> function) {
+inline task<void> attempts::tell_here(owning_ptr<function_run> function) {
     call_service::told_room permit = co_await service.room_to_tell(m_entry, terms.deadline);
     function->get_arguments();
     const trace_context caller = co_await get_trace();
@@ -409,7 +409,7 @@ inline task<void> attempts::run(const attempt_options& options, const resource_r
                 step = self.take_local_resources();
                 co_await self.as_control(step);
             }
-            std::unique_ptr<function_run> function = call.here(self.m_retries > 0 || self.m_free_retries > 0);
+            owning_ptr<function_run> function = call.here(self.m_retries > 0 || self.m_free_retries > 0);
             may_retry = call.keeps_arguments;
             const time_point queued_at = self.m_pending ? self.m_pending->queued_at : never;
             // A coroutine within an actor's turn may call that actor, so it must not outlive the turn.

@@ -164,7 +164,7 @@ COVEY_INLINE void call_channel::on_call(const wire::frame_header& h, bytes_view 
                           detail::concat({function->readable_name(), " needs ", needs.text(), ": ", ledger.shortage(needs)}));
         }
     }
-    std::unique_ptr<detail::stolen_call> stolen;
+    detail::owning_ptr<detail::stolen_call> stolen;
     const auto push = static_cast<wire::push_kind>(h.further & wire::call_push_bits);
     if (is_stolen) {
         stolen = std::make_unique<detail::stolen_call>(*m_records->placement, *function, detail::priority_of(h), std::move(needs));

@@ -130,7 +130,7 @@ COVEY_INLINE task<void> run_here_in_time(call_service& service, const function_e
 
 /// Shared by a function and its caller, which may stop waiting for it.
 struct detached_run {
-    std::unique_ptr<function_run> run;
+    owning_ptr<function_run> run;
     call_terms terms;
     trace_context trace;
     awaited_source stop;
@@ -152,9 +152,9 @@ struct detached_run {
     task<void> wait() { co_await ended.wait(); }
 };
 
-COVEY_INLINE task<std::unique_ptr<function_run>> run_here_until_deadline(call_service& service, const function_entry& entry,
-                                                                         std::unique_ptr<function_run> run, const call_terms& terms,
-                                                                         const task_context& caller, time_point offered) {
+COVEY_INLINE task<owning_ptr<function_run>> run_here_until_deadline(call_service& service, const function_entry& entry,
+                                                                    owning_ptr<function_run> run, const call_terms& terms,
+                                                                    const task_context& caller, time_point offered) {
     const auto shared = std::make_shared<detached_run>();
     run->own_arguments();
     shared->run = std::move(run);

@@ -29,4 +29,13 @@ COVEY_INLINE std::size_t detail::lasting_options::lanes(map_options how, const c
     return how.lanes(service);
 }
 
+COVEY_INLINE detail::map_progress::map_progress(const map_options& options, std::uint64_t size) : m_options(options) {
+    if (!options.show_progress) return;
+    m_bar.emplace(progress_options{.label = options.progress_label, .total = size != UINT64_MAX ? std::optional(size) : std::nullopt});
+}
+
+COVEY_INLINE void detail::map_progress::show(bool succeeded) {
+    if (m_bar) succeeded ? (*m_bar).add() : (*m_bar).add_failed();
+}
+
 }  // namespace covey

@@ -3,10 +3,13 @@
 
 #include <covey/call/detail/range_call.hpp>
 #include <covey/call/detail/records.hpp>
+#include <covey/call/impl/map_lanes.hpp>
 #include <covey/call/map.hpp>
 #include <covey/task/event.hpp>
+#include <covey/task/on.hpp>
 #include <covey/task/scope.hpp>
 #include <covey/task/timeout.hpp>
+#include <covey/task/when_all.hpp>
 
 #include <map>
 #include <mutex>
@@ -33,8 +36,8 @@ inline std::vector<range_peer> range_peers(call_service& calls) {
 /// Hands out the inputs of a map in ranges, and makes the further attempts of those that fail. Runs as control work.
 class range_dealer {
 public:
-    range_dealer(call_service& calls, map_source& source, const map_options& options, map_source::range_support support)
-        : m_calls(calls), m_source(source), m_options(options.for_each()), m_function(*support.function), m_decoder(*support.decoder) {}
+    range_dealer(call_service& calls, map_lanes& lanes, const map_options& options, map_source::range_support support)
+        : m_calls(calls), m_map(lanes), m_options(options.for_each()), m_function(*support.function), m_decoder(*support.decoder) {}
 
     /// Ends when the inputs have run out or too few peers are left, and all that were taken have finished.
     task<void> run() {
@@ -63,7 +66,7 @@ private:
     }
 
     task<void> deal() {
-        result_order* const order = m_source.order();
+        result_order* const order = m_map.source.order();
         for (bool goes_on = true; goes_on;) {
             if (order != nullptr && !order->admits(result_order::any_later)) co_await order->wait(result_order::any_later);
             m_changed.reset();
@@ -112,7 +115,7 @@ private:
         for (std::size_t index = 0; count > 0; --count) {
             m_encoded.clear();
             try {
-                has_more = m_source.encode_next(index, m_encoded);
+                has_more = m_map.source.encode_next(index, m_encoded);
             } catch (...) {
                 m_tasks.spawn(unless_stopped(finish(group, index, {}, std::current_exception())));
                 continue;
@@ -145,7 +148,7 @@ private:
                 }
                 sent->calls[each.position] = std::string();
                 if (!sent->guards.empty()) sent->guards[each.position].end(true);
-                co_await m_source.finish(sent->indices[each.position], as_bytes_view(each.value), nullptr);
+                co_await m_map.finish(sent->indices[each.position], as_bytes_view(each.value), nullptr);
                 ++finished;
             }
             on_finished(sent->group, finished);
@@ -189,7 +192,7 @@ private:
     }
 
     task<void> finish(std::size_t group, std::size_t index, std::string value, std::exception_ptr failure) {
-        co_await m_source.finish(index, as_bytes_view(value), failure);
+        co_await m_map.finish(index, as_bytes_view(value), failure);
         on_finished(group, 1);
     }
 
@@ -203,7 +206,7 @@ private:
     }
 
     call_service& m_calls;
-    map_source& m_source;
+    map_lanes& m_map;
     const attempt_options m_options;
     const function_entry& m_function;
     const call_decoder& m_decoder;
@@ -220,9 +223,9 @@ private:
 /// A map with more inputs than calls in flight.
 class map_driver {
 public:
-    map_driver(const task_context& caller, map_source& source, const map_options& options, std::size_t inputs)
+    map_driver(const task_context& caller, map_lanes& lanes, const map_options& options, std::size_t inputs)
         : m_calls(calls_of(caller)),
-          m_source(source),
+          m_map(lanes),
           m_options(options),
           m_inputs(inputs),
           m_unsent(m_calls.records().demand, m_calls.env().now()),
@@ -255,7 +258,7 @@ private:
             if (!goes_on) co_return m_unsent.set({});  // the last calls may run for a long time
             const request_ptr request = request_of(m_options.for_each());
             demand unsent = demand_for(request != nullptr ? *request : resource_request{}, "the inputs of a map");
-            unsent.count = m_source.unsent();
+            unsent.count = m_map.source.unsent();
             m_unsent.set(std::move(unsent));
         }
     }
@@ -263,10 +266,10 @@ private:
     /// Returns true once, when the mesh is large and enough inputs are left.
     bool switches_to_ranges() {
         if (!m_may_use_ranges || m_inputs == SIZE_MAX || m_calls.members()->members.size() <= range_plan::min_peers) return false;
-        if (m_source.unsent() < range_plan::max_window * m_calls.threads_in_reach()) return false;
+        if (m_map.source.unsent() < range_plan::max_window * m_calls.threads_in_reach()) return false;
         if (range_peers(m_calls).size() < range_plan::min_peers || m_calls.records().crashes.suspects.load() != 0) return false;
         m_may_use_ranges = false;
-        const map_source::range_support support = m_source.ranges();
+        const map_source::range_support support = m_map.source.ranges();
         if (support.decoder == nullptr || call_decoder::find(support.decoder->key) == nullptr) return false;
         if (support.function->closure_bytes > max_range_closure) return false;
         m_support = support;
@@ -276,19 +279,19 @@ private:
     /// Starts ranges or lanes, and calls itself when the mesh has grown.
     task<void> start_more() {
         if (m_support.decoder != nullptr || switches_to_ranges()) {
-            range_dealer dealer(m_calls, m_source, m_options, std::exchange(m_support, {}));
+            range_dealer dealer(m_calls, m_map, m_options, std::exchange(m_support, {}));
             task<void> dealing = m_options.idempotent ? unguarded(dealer.run()) : dealer.run();
             co_await std::move(dealing);
-            if (m_source.unsent() == 0) co_return m_is_exhausted.set();
+            if (m_map.source.unsent() == 0) co_return m_is_exhausted.set();
         }
         std::vector<task<void>> all;
         for (const std::size_t wanted = m_options.lanes(m_calls, m_inputs); m_lanes < wanted; ++m_lanes)
-            all.push_back(m_lanes == 0 ? run_first_lane() : m_source.run_lane());
+            all.push_back(m_lanes == 0 ? run_first_lane() : m_map.run_lane());
         all.push_back(await_growth());
         co_await when_all(std::move(all));
     }
     task<void> run_first_lane() {
-        co_await m_source.run_lane();
+        co_await m_map.run_lane();
         m_is_exhausted.set();
     }
     task<void> await_growth() {
@@ -302,7 +305,7 @@ private:
     }
 
     call_service& m_calls;
-    map_source& m_source;
+    map_lanes& m_map;
     const map_options& m_options;
     const std::size_t m_inputs;
     demand_board::note m_unsent;
@@ -312,19 +315,32 @@ private:
     std::size_t m_lanes = 0;
 };
 
-// NOLINTNEXTLINE(cppcoreguidelines-avoid-reference-coroutine-parameters): the awaiting frame owns these arguments
-COVEY_INLINE task<void> run_map(map_source& source, const map_options& options, std::size_t inputs) {
+/// `inputs` is their number, or SIZE_MAX.
+inline task<void> run_lanes(map_lanes* map, const map_options* options, std::size_t inputs) {
     const task_context& here = co_await get_context();
-    const std::size_t count = options.lanes(calls_of(here), inputs);
-    if (options.in_flight == 0 && count < inputs) {
-        map_driver driver(here, source, options, inputs);
+    const std::size_t count = options->lanes(calls_of(here), inputs);
+    if (options->in_flight == 0 && count < inputs) {
+        map_driver driver(here, *map, *options, inputs);
         co_await driver.run();
-        co_return;
+    } else {
+        std::vector<task<void>> lanes;
+        lanes.reserve(count);
+        for (std::size_t i = 0; i < count; ++i) lanes.push_back(map->run_lane());
+        co_await when_all(std::move(lanes));
     }
-    std::vector<task<void>> lanes;
-    lanes.reserve(count);
-    for (std::size_t i = 0; i < count; ++i) lanes.push_back(source.run_lane());
-    co_await when_all(std::move(lanes));
+    map->close();
+}
+
+COVEY_INLINE task<void> run_map(map_source* source, const map_options* options, map_shape shape) {
+    map_lanes map(*source, *options, shape);
+    if (!shape.has_plain_inputs) co_return co_await run_lanes(&map, options, SIZE_MAX);
+    scheduler& control = *calls_of(co_await get_context()).services().control_context().scheduler;
+    task<void> calling = starts_on(control, run_lanes(&map, options, shape.size));
+    if (shape.sink != map_sink::runs_user_code && !options->progress) co_return co_await std::move(calling);
+    constexpr std::size_t max_buffered = 65536;
+    const bool may_wait = shape.has_small_results || shape.sink == map_sink::stores;
+    task<void> delivering = map.buffer_results(may_wait ? std::min<std::size_t>(shape.size, max_buffered) : 0);
+    co_await when_all(std::move(calling), std::move(delivering));
 }
 
 }  // namespace covey::detail

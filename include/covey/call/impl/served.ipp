@@ -76,7 +76,7 @@ COVEY_INLINE task<void> function_run::run_coroutine(context& about) {
     finish();
 }
 
-COVEY_INLINE task<void> serve_run(served_call& call, std::unique_ptr<function_run> run, bytes_view arguments) {
+COVEY_INLINE task<void> serve_run(served_call& call, owning_ptr<function_run> run, bytes_view arguments) {
     if (const std::shared_ptr<incoming_parts> parts = run->read(call, arguments)) {
         co_await parts->wait();
         parts->check();
@@ -193,7 +193,7 @@ COVEY_INLINE void served_call::holds(std::uint64_t bytes) noexcept {
     m_channel->m_held.fetch_add(bytes, std::memory_order_relaxed);
 }
 
-COVEY_INLINE void served_call::set_stolen(std::unique_ptr<detail::stolen_call> stolen) noexcept {
+COVEY_INLINE void served_call::set_stolen(detail::owning_ptr<detail::stolen_call> stolen) noexcept {
     m_stolen = std::move(stolen);
     m_was_offered = true;
     m_task.scheduler = &m_channel->link().control();  // until it starts

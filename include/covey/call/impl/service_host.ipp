@@ -101,7 +101,7 @@ private:
 struct service_host::state {
     std::recursive_mutex mutex;  // held while a service is constructed
     std::list<timer_entry> timers;
-    std::vector<std::pair<const char*, std::unique_ptr<entry>>> services;
+    std::vector<std::pair<const char*, detail::owning_ptr<entry>>> services;
     std::size_t drained = 0;  // services whose drain hook was started
     std::shared_ptr<detail::background_count> background;
 };
@@ -125,12 +125,12 @@ COVEY_INLINE std::size_t service_host::next_index() noexcept {
 }
 
 COVEY_INLINE service_host::entry& service_host::find_or_add(std::size_t index, const char* key,
-                                                            std::unique_ptr<entry> (*make)(service_host&)) {
+                                                            detail::owning_ptr<entry> (*make)(service_host&)) {
     const std::lock_guard lock(m_state->mutex);
     for (const auto& [known, service] : m_state->services) {
         if (known == key) return *service;
     }
-    std::unique_ptr<entry> made = make(*this);
+    detail::owning_ptr<entry> made = make(*this);
     entry& added = *m_state->services.emplace_back(key, std::move(made)).second;
     if (index < m_cache.size()) m_cache[index].store(&added, std::memory_order_release);
     return added;

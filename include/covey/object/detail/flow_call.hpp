@@ -4,6 +4,7 @@
 #include <covey/call/detail/changeable.hpp>
 #include <covey/call/detail/value_size.hpp>
 #include <covey/call/remote.hpp>
+#include <covey/core/detail/dependent.hpp>
 #include <covey/object/detail/object_call.hpp>
 #include <covey/object/object_future.hpp>
 
@@ -122,7 +123,7 @@ private:
     using sharing = sharing_signature<typename Signature::by_reference>;
 
     task<flow_reply> run(context* ctx, flow_reader inputs) const {
-        flow_reply reply;
+        dependent<flow_reply, result> reply;
         if (inputs.must_fetch()) reply.lost = co_await inputs.fetch(sharing::shared);
         if (!reply.lost.empty()) co_return reply;
         if constexpr (std::is_void_v<result>) {

@@ -39,7 +39,7 @@ public:
     };
 
     /// Appends one.
-    void add_edge(std::size_t output) { edges.push_back({arguments.size() + edges.size(), output}); }
+    void add_edge(std::size_t output);
 
     call_options options;
     request_ptr request;
@@ -54,13 +54,9 @@ public:
 class flow_builder {
 public:
     /// Reserves memory for so many values, and so many results of other calls.
-    flow_builder(std::shared_ptr<flow_call> call, std::size_t values, std::size_t inputs) : m_call(std::move(call)) {
-        m_call->arguments.reserve(values);
-        m_call->edges.reserve(inputs);
-        m_inputs.reserve(inputs);
-    }
+    flow_builder(std::shared_ptr<flow_call> call, std::size_t values, std::size_t inputs);
 
-    void add(flow_value value) { m_call->arguments.push_back(std::move(value)); }
+    void add(flow_value value);
     void add(const flow_output& input);
     /// Starts `value` on the peer of the running coroutine. Throws errc::no_peer.
     void add(task<flow_value> value);

@@ -56,7 +56,7 @@ public:
 
     static bool outlives_job() noexcept;
     inner_objects written() const { return m_written; }
-    void add(std::shared_ptr<object_state> object) { m_written.push_back(std::move(object)); }
+    void add(std::shared_ptr<object_state> object);
 
 private:
     writing_handles* const m_outer;

@@ -519,4 +519,14 @@ COVEY_INLINE void flow_inputs::recompute(const std::vector<lost_input>& lost, co
     ++m_round;
 }
 
+COVEY_INLINE void flow_call::add_edge(std::size_t output) { edges.push_back({arguments.size() + edges.size(), output}); }
+
+COVEY_INLINE void flow_builder::add(flow_value value) { m_call->arguments.push_back(std::move(value)); }
+
+COVEY_INLINE flow_builder::flow_builder(std::shared_ptr<flow_call> call, std::size_t values, std::size_t inputs) : m_call(std::move(call)) {
+    m_call->arguments.reserve(values);
+    m_call->edges.reserve(inputs);
+    m_inputs.reserve(inputs);
+}
+
 }  // namespace covey::detail

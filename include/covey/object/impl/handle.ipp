@@ -135,4 +135,6 @@ COVEY_INLINE task<std::vector<peer_id>> find_readers(std::shared_ptr<object_stat
     std::rethrow_exception(why);
 }
 
+COVEY_INLINE void writing_handles::add(std::shared_ptr<object_state> object) { m_written.push_back(std::move(object)); }
+
 }  // namespace covey::detail

@@ -1,6 +1,7 @@
 // Lets a scope outlive the actor method that first uses it. The actor module implements this.
 #pragma once
 
+#include <covey/core/detail/owning_ptr.hpp>
 #include <covey/task/context.hpp>
 
 #include <atomic>
@@ -32,9 +33,9 @@ public:
 };
 
 /// Returns the tie of a scope that an actor owns.
-inline std::unique_ptr<scope_tie> (*tie_to_actor)(actor_state& owner) = nullptr;
+inline owning_ptr<scope_tie> (*tie_to_actor)(actor_state& owner) = nullptr;
 /// Returns the tie of a scope that is bound during a turn, or null.
-inline std::unique_ptr<scope_tie> (*tie_to_turn)(const actor_turn& turn, const void* scope) = nullptr;
+inline owning_ptr<scope_tie> (*tie_to_turn)(const actor_turn& turn, const void* scope) = nullptr;
 
 /// Marks an actor's code that cannot await, such as its constructor. It cannot join a scope either, so the actor owns those that it
 /// constructs. A mark must not span a suspension.
@@ -47,7 +48,7 @@ public:
     ~scope_owner() { innermost = m_outer; }
 
     /// Returns the tie of a scope that is being constructed, or null.
-    static std::unique_ptr<scope_tie> tie() {
+    static owning_ptr<scope_tie> tie() {
         const scope_owner* const mark = innermost;
         if (mark == nullptr || mark->m_actor == nullptr || mark->m_context != this_thread_state().context) return nullptr;
         return tie_to_actor(*mark->m_actor);

@@ -11,6 +11,17 @@ COVEY_INLINE void throw_spent_deadline() {
     throw error(errc::timed_out, "the call was not made, because its deadline is negative or not a number; zero means no deadline");
 }
 
+/// `stopped` means that the limit was reached if it was the timer that asked for the stop.
+[[noreturn]] inline void rethrow_as_timeout(const std::exception_ptr& failure, bool timer_asked, duration limit) {
+    try {
+        std::rethrow_exception(failure);
+    } catch (const stopped&) {
+        if (!timer_asked) throw;
+        throw error(errc::timed_out,
+                    "no result within " + std::to_string(std::chrono::duration_cast<std::chrono::milliseconds>(limit).count()) + " ms");
+    }
+}
+
 COVEY_INLINE task<void> run_with_timeout(untyped_task inner, duration limit, bool is_deadline) {
     if (is_deadline && limit < duration::zero()) throw_spent_deadline();
     const task_context& outer = co_await get_context();

@@ -20,7 +20,7 @@ namespace covey::wire::detail {
 std::vector<std::size_t> address_offsets(std::span<const byte_kind> kinds);
 
 /// Returns true if one of the values, which have `size` bytes each, has an address at one of the offsets.
-bool has_address_at(std::span<const std::size_t> offsets, const void* values, std::size_t count, std::size_t size) noexcept;
+bool has_address_at(const std::vector<std::size_t>& offsets, const void* values, std::size_t count, std::size_t size) noexcept;
 
 /// Throws errc::bad_argument. `how` says how a value of this type is sent.
 [[noreturn]] void throw_holds_address(const std::type_info& type, const char* how);

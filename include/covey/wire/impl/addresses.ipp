@@ -34,7 +34,8 @@ COVEY_INLINE std::vector<std::size_t> address_offsets(std::span<const byte_kind>
     return offsets;
 }
 
-COVEY_INLINE bool has_address_at(std::span<const std::size_t> offsets, const void* values, std::size_t count, std::size_t size) noexcept {
+COVEY_INLINE bool has_address_at(const std::vector<std::size_t>& offsets, const void* values, std::size_t count,
+                                 std::size_t size) noexcept {
     for (std::size_t i = 0; i < count; ++i) {
         for (const std::size_t offset : offsets) {
             std::uintptr_t word = 0;
