@@ -76,15 +76,22 @@ set(covey_include_dir ${PROJECT_SOURCE_DIR}/include)
 include(modules)
 include(library)
 covey_add_runtime(covey_compiled)
-add_library(covey::compiled ALIAS covey_compiled)
 set_target_properties(covey_compiled PROPERTIES EXPORT_NAME compiled OUTPUT_NAME covey)
-if(NOT COVEY_INSTALL)
-  set_target_properties(covey_compiled PROPERTIES EXCLUDE_FROM_ALL ON)
+if(COVEY_INSTALL)
+  set_target_properties(covey_compiled PROPERTIES EXCLUDE_FROM_ALL OFF)
+endif()
+if(PROJECT_IS_TOP_LEVEL OR COVEY_INSTALL)
+  add_library(covey::compiled ALIAS covey_compiled)
+else()
+  include(on_demand)
+  covey_compile_on_demand(covey_runtime_objects covey_compiled)
+  add_library(covey::compiled ALIAS covey_compiled_whole)
 endif()
 
 # The target that programs use. An installed package compiles the runtime in the user's build instead (cmake/covey-config.cmake.in).
 add_library(covey INTERFACE)
 add_library(covey::covey ALIAS covey)
+add_library(covey::lean ALIAS covey)
 target_link_libraries(covey INTERFACE $<BUILD_INTERFACE:covey_compiled> covey_header_only)
 
 # Serving needs no further dependency, so its code is part of the runtime.
@@ -104,6 +111,7 @@ if(COVEY_BUILD_BENCH OR COVEY_BUILD_EXAMPLES OR COVEY_BUILD_TESTS)
   include(kernels)
 endif()
 
+covey_add_archive(covey_lean covey_lean_objects)  # for the first examples
 include(precompiled)
 covey_share_precompiled(programs)
 covey_share_precompiled(test_programs "$<$<CONFIG:Release>:-O0;-g0>")  # also for most examples

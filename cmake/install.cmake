@@ -14,7 +14,7 @@ configure_package_config_file(cmake/covey-config.cmake.in ${PROJECT_BINARY_DIR}/
 write_basic_package_version_file(${PROJECT_BINARY_DIR}/covey-config-version.cmake COMPATIBILITY SameMinorVersion)
 list(TRANSFORM covey_component_modules REPLACE "(.+)" "cmake/\\1.cmake" OUTPUT_VARIABLE covey_component_files)
 install(FILES ${PROJECT_BINARY_DIR}/covey-config.cmake ${PROJECT_BINARY_DIR}/covey-config-version.cmake cmake/Findcovey_asio.cmake
-    cmake/compiler_version.cmake cmake/modules.cmake cmake/library.cmake ${covey_component_files}
+    cmake/compiler_version.cmake cmake/modules.cmake cmake/library.cmake cmake/on_demand.cmake cmake/on-demand ${covey_component_files}
   DESTINATION ${covey_cmake_dir} COMPONENT covey)
 
 # The prefix is found from the .pc file's own place, so that an install can be moved.

@@ -1,15 +1,15 @@
 # The table of covey's modules. The build, the installed package and the source checks all read it. A module includes only the modules
 # in earlier rows.
 #
-# covey_module(NAME KIND [SMALL] [PUBLIC_ONLY] [NOT_LEAN folder] [NEEDS component...])
-#   lean         part of covey::lean and covey::covey
-#   runtime      part of covey::covey
+# covey_module(NAME KIND [SMALL] [PUBLIC_ONLY] [LEAN folder] [RUNTIME folder] [NEEDS component...])
+#   lean         part of covey::covey that every peer needs
+#   runtime      part of covey::covey that a project compiles on demand
 #   headers      templates only
 #   component    cmake/NAME.cmake defines covey::NAME, if its dependencies are found
 #   part         compiled into the target of the component that it needs
 #   SMALL        control code, optimized for size and compile time
 #   PUBLIC_ONLY  includes no private header of another module
-#   NOT_LEAN     a folder in the module's impl/ that only covey::covey compiles
+#   LEAN, RUNTIME  a folder in the module's impl/ that is of that kind
 #
 # Sets covey_modules, covey_KIND_modules for each kind, covey_lean_folders, covey_runtime_folders, and covey_NAME_OPTION.
 foreach(covey_list modules lean_modules runtime_modules headers_modules component_modules lean_folders runtime_folders)
@@ -17,14 +17,17 @@ foreach(covey_list modules lean_modules runtime_modules headers_modules componen
 endforeach()
 
 macro(covey_module name kind)
-  cmake_parse_arguments(covey_${name} "SMALL;PUBLIC_ONLY" NOT_LEAN NEEDS ${ARGN})
+  cmake_parse_arguments(covey_${name} "SMALL;PUBLIC_ONLY" "LEAN;RUNTIME" NEEDS ${ARGN})
   list(APPEND covey_modules ${name})
   list(APPEND covey_${kind}_modules ${name})
   if("${kind}" MATCHES "lean|runtime")
     list(APPEND covey_${kind}_folders ${name}/impl)
   endif()
-  if(covey_${name}_NOT_LEAN)
-    list(APPEND covey_runtime_folders ${name}/impl/${covey_${name}_NOT_LEAN})
+  if(covey_${name}_LEAN)
+    list(APPEND covey_lean_folders ${name}/impl/${covey_${name}_LEAN})
+  endif()
+  if(covey_${name}_RUNTIME)
+    list(APPEND covey_runtime_folders ${name}/impl/${covey_${name}_RUNTIME})
   endif()
 endmacro()
 
@@ -36,11 +39,11 @@ covey_module(wire     lean)
 covey_module(net      lean)
 covey_module(mesh     lean      SMALL)
 covey_module(call     lean)
-covey_module(object   lean)
+covey_module(object   runtime   LEAN budget)
 covey_module(group    runtime)
 covey_module(fabric   component)
 covey_module(actor    runtime)
-covey_module(place    lean      NOT_LEAN teams)
+covey_module(place    lean      RUNTIME teams)
 covey_module(gpu      component)
 covey_module(nccl     component NEEDS gpu)
 covey_module(flow     headers   PUBLIC_ONLY)

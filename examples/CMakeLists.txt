@@ -60,7 +60,7 @@ foreach(entry IN LISTS entries)
   endif()
   add_executable(${name} ${sources})
   if(name MATCHES "^(hello|collatz|wordcount)$")  # the first run compiles no more than it needs
-    target_link_libraries(${name} PRIVATE covey::lean)
+    target_link_libraries(${name} PRIVATE covey_lean)
   else()
     target_link_libraries(${name} PRIVATE covey::compiled ${libraries})
   endif()

@@ -326,6 +326,9 @@ if(Python3_FOUND)
     add_test(NAME ci.package_order
       COMMAND ${Python3_EXECUTABLE} -B ${CMAKE_CURRENT_SOURCE_DIR}/ci/test_package_order.py ${CMAKE_COMMAND} ${CMAKE_CXX_COMPILER})
     set_tests_properties(ci.package_order PROPERTIES LABELS unit TIMEOUT 600 SKIP_RETURN_CODE 77)
+    add_test(NAME cmake.on_demand COMMAND_EXPAND_LISTS COMMAND ${Python3_EXECUTABLE} -B ${CMAKE_CURRENT_SOURCE_DIR}/consume/on_demand.py
+      ${CMAKE_COMMAND} ${CMAKE_CXX_COMPILER} ${CMAKE_NM} $<TARGET_OBJECTS:covey_runtime_objects>)
+    set_tests_properties(cmake.on_demand PROPERTIES LABELS unit TIMEOUT 600)
   endif()
 endif()
 

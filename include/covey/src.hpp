@@ -190,7 +190,7 @@
 #include <covey/net/impl/tunnel.ipp>
 #include <covey/object/impl/borrowings.ipp>
 #include <covey/object/impl/bringing.ipp>
-#include <covey/object/impl/budget.ipp>
+#include <covey/object/impl/budget/budget.ipp>
 #include <covey/object/impl/buffer.ipp>
 #include <covey/object/impl/carried.ipp>
 #include <covey/object/impl/carrier.ipp>

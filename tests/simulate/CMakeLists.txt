@@ -42,7 +42,7 @@ foreach(name hello primes collatz failures search bigfile counter mandelbrot kme
     continue()
   endif()
   get_target_property(libraries ${name} LINK_LIBRARIES)
-  list(REMOVE_ITEM libraries covey::lean)
+  list(REMOVE_ITEM libraries covey_lean)
   add_executable(simulated_${name} $<TARGET_OBJECTS:${name}>)
   target_link_libraries(simulated_${name} PRIVATE covey::sim ${libraries})
   set_target_properties(simulated_${name} PROPERTIES LINKER_LANGUAGE CXX)

@@ -4,7 +4,7 @@
 #include <covey/call/detail/records.hpp>
 #include <covey/call/service.hpp>
 #include <covey/core/detail/concat.hpp>
-#include <covey/object/detail/objects.hpp>
+#include <covey/object/detail/drain.hpp>
 #include <covey/place/placement.hpp>
 #include <covey/task/event.hpp>
 #include <covey/task/timeout.hpp>
@@ -55,7 +55,8 @@ private:
     }
 
     task<bool> move_objects() {
-        const bool in_time = co_await until(m_end, objects::of(m_calls)->on_drain());
+        bool in_time = true;
+        if (const auto drain = drain_objects.load()) in_time = co_await until(m_end, drain(m_calls));
         m_objects_ended.set();
         co_return in_time;
     }

@@ -40,5 +40,5 @@ private:
 }  // namespace covey::detail
 
 #ifndef COVEY_COMPILED
-#include <covey/object/impl/budget.ipp>
+#include <covey/object/impl/budget/budget.ipp>
 #endif

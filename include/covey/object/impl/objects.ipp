@@ -3,6 +3,7 @@
 #include <covey/call/detail/records.hpp>
 #include <covey/call/remote.hpp>
 #include <covey/mesh/view.hpp>
+#include <covey/object/detail/drain.hpp>
 #include <covey/object/detail/objects.hpp>
 #include <covey/object/impl/loans.ipp>
 #include <covey/task/schedule.hpp>
@@ -499,5 +500,8 @@ COVEY_INLINE bool objects::let_go(const object_id& id) const {
     }
     return object == nullptr || object->let_go();  // without the mutex: what goes may have handles within
 }
+
+inline task<void> start_drain(call_service& calls) { return objects::of(calls)->on_drain(); }
+inline const bool announces_objects = drain_objects.exchange(&start_drain) == nullptr;
 
 }  // namespace covey::detail
