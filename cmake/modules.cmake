@@ -1,7 +1,7 @@
 # The table of covey's modules. The build, the installed package and the source checks all read it. A module includes only the modules
 # in earlier rows.
 #
-# covey_module(NAME KIND [SMALL] [PUBLIC_ONLY] [LEAN folder] [RUNTIME folder] [NEEDS component...])
+# covey_module(NAME KIND [SMALL] [PUBLIC_ONLY] [LEAN folder] [RUNTIME folder] [WITH module] [NEEDS component...])
 #   lean         part of covey::covey that every peer needs
 #   runtime      part of covey::covey that a project compiles on demand
 #   headers      templates only
@@ -9,7 +9,8 @@
 #   part         compiled into the target of the component that it needs
 #   SMALL        control code, optimized for size and compile time
 #   PUBLIC_ONLY  includes no private header of another module
-#   LEAN, RUNTIME  a folder in the module's impl/ that is of that kind
+#   LEAN         a folder in the module's impl/ that is of that kind; likewise RUNTIME
+#   WITH         its lean code is compiled with that earlier module's, which saves what both would instantiate
 #
 # Sets covey_modules, covey_KIND_modules for each kind, covey_lean_folders, covey_runtime_folders, and covey_NAME_OPTION.
 foreach(covey_list modules lean_modules runtime_modules headers_modules component_modules lean_folders runtime_folders)
@@ -17,7 +18,7 @@ foreach(covey_list modules lean_modules runtime_modules headers_modules componen
 endforeach()
 
 macro(covey_module name kind)
-  cmake_parse_arguments(covey_${name} "SMALL;PUBLIC_ONLY" "LEAN;RUNTIME" NEEDS ${ARGN})
+  cmake_parse_arguments(covey_${name} "SMALL;PUBLIC_ONLY" "LEAN;RUNTIME;WITH" NEEDS ${ARGN})
   list(APPEND covey_modules ${name})
   list(APPEND covey_${kind}_modules ${name})
   if("${kind}" MATCHES "lean|runtime")
@@ -32,14 +33,14 @@ macro(covey_module name kind)
 endmacro()
 
 covey_module(core     lean)
-covey_module(util     lean)
-covey_module(task     lean)
-covey_module(sched    lean)
-covey_module(wire     lean)
-covey_module(net      lean)
+covey_module(util     lean      WITH core)
+covey_module(task     lean      WITH core)
+covey_module(sched    lean      WITH core)
+covey_module(wire     lean      WITH core)
+covey_module(net      lean      WITH core)
 covey_module(mesh     lean      SMALL)
 covey_module(call     lean)
-covey_module(object   runtime   LEAN budget)
+covey_module(object   runtime   LEAN budget WITH core)
 covey_module(group    runtime)
 covey_module(fabric   component)
 covey_module(actor    runtime)
@@ -61,5 +62,5 @@ covey_module(rl       component PUBLIC_ONLY)
 covey_module(python   component PUBLIC_ONLY NEEDS process)
 covey_module(sim      component)
 # The files directly below covey/ and in covey/impl, which put the modules together.
-covey_module(peer     lean      SMALL)
+covey_module(peer     lean      SMALL WITH mesh)
 covey_module(simulate part      NEEDS sim)
