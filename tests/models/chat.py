@@ -80,7 +80,7 @@ def check_answers(url, engine):
 
 
 def check_metrics(tokens):
-    dashboard = Process(PEERD, "dashboard", "--listen", "127.0.0.1:0").expect(r"dashboard at (http://\S+)/")
+    dashboard = Process(PEERD, "dashboard", "--no-token", "--listen", "127.0.0.1:0").expect(r"dashboard at (http://\S+)/")
     until(lambda: get(dashboard + "/metrics"), lambda text: re.findall(r'covey_app_tokens_total{.*app="chat"} (\d+)', text) == [str(tokens)])
     assert re.findall(r"covey_app_first_token_seconds_count\S+ (\d+)", get(dashboard + "/metrics")) == [str(len(QUESTIONS))]
     until(lambda: json.loads(get(dashboard + "/state.json")), lambda state: state["language_models"][0]["first_token_ns"] > 0)

@@ -57,7 +57,7 @@ def token():
     peerd("secret", "set", "COVEY_HTTP_TOKEN", stdin="the-next-token-of-it")
     assert get(url + "/checked", X_Key=TOKEN) == 401 and get(url + "/checked", X_Key="the-next-token-of-it")["text"] == "b"
 
-    dashboard = Process(PEERD, "dashboard", "--listen", "127.0.0.1:0").expect(r"dashboard at (http://\S+)/")
+    dashboard = Process(PEERD, "dashboard", "--no-token", "--listen", "127.0.0.1:0").expect(r"dashboard at (http://\S+)/")
     for series in ('requests_total{.*app="web",code="200"} 7', 'requests_total{.*app="web",code="401"} 3', 'request_seconds_count{.*app="web"} 7'):
         until(lambda: urllib.request.urlopen(dashboard + "/metrics", timeout=200).read().decode(),
               lambda text, series=series: re.search(f"^covey_app_{series}$", text, re.MULTILINE))

@@ -116,7 +116,7 @@ def commands_provider():
 
 
 def dashboard_job(cluster, name):
-    dashboard = Process(PEERD, "dashboard", "--listen", "127.0.0.1:0")
+    dashboard = Process(PEERD, "dashboard", "--no-token", "--listen", "127.0.0.1:0")
     url = until(lambda: re.search(r"http://127.0.0.1:\d+/", dashboard.output()))[0]
 
     def read():

@@ -64,7 +64,7 @@ TEST_CASE_METHOD(growing_cluster, "a running job gets a peer on a daemon that jo
 
 TEST_CASE_METHOD(growing_cluster, "calls wait for a node type, show as demand, and their worker leaves when idle") {
     add_first();
-    process dashboard = begin(0, "dashboard", {"--listen", "127.0.0.1:0"});
+    process dashboard = begin(0, "dashboard", {"--no-token", "--listen", "127.0.0.1:0"});
     const std::string address = dashboard.expect("dashboard at http://", 60s);
     const auto metrics_have = [&](const std::string& text) { return comes_true([&] { return has(get_metrics(address), text); }); };
     CHECK(metrics_have("\ncovey_demand_cores 0\n"));

@@ -343,7 +343,7 @@ def faults():
     shutil.rmtree("programs")
     page = Page(chromium, os.path.abspath("profile"))
     cleanup.callback(page.close)
-    page.open(Dashboard().url + "/#/machines")
+    page.open(Dashboard("--no-token").url + "/#/machines")
     page.shows("#members", "node-a", "It takes no jobs: cannot write to", "it has no --secrets-key")
     page.check_layout("faults")
     page.enter("state-filter", "faulty")

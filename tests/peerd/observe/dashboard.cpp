@@ -44,7 +44,7 @@ namespace {
 class dashboard : public process {
 public:
     explicit dashboard(const std::string& address, const std::string& listen = "127.0.0.1:0")
-        : process({program("peerd"), "dashboard", "--address", address, "--listen", listen}) {
+        : process({program("peerd"), "dashboard", "--no-token", "--address", address, "--listen", listen}) {
         std::string line = expect("dashboard at http://");
         line = line.substr(0, line.find('/'));
         m_port = static_cast<std::uint16_t>(std::stoi(line.substr(line.rfind(':') + 1)));

@@ -39,6 +39,7 @@ class Dashboard(Process):
         super().__init__(PEERD, "dashboard", "--listen", listen, *arguments)
         self.url = "http://127.0.0.1:" + self.expect(r"dashboard at http://[\d.]+:(\d+)/")
         self.token = self.expect(r"dashboard at http://[\d.:]+/(?:#token=)?(\w*),")
+        self.page = f"{self.url}/#token={self.token}" if self.token else self.url
 
     def get(self, path):
         return fetch(urllib.request.Request(self.url + path, headers={"Authorization": "Bearer " + self.token} if self.token else {}))
@@ -239,6 +240,7 @@ def local():
     launcher = Process(PEERD, "run", "-n", "4", "--threads", "1", PROGRAM)
     launcher.expect("(started)")
     dashboard = Dashboard()
+    assert len(dashboard.token) == 32  # also without a login, since it reads the job with this user's key
     job = until(dashboard.state, lambda state: state["jobs"] and not state["has_mesh"])["jobs"][0]["id"]
     dashboard.job(job, lambda job: is_busy(job, 4))
     crash_worker(dashboard, job)
@@ -290,7 +292,7 @@ def tokens():
     if program := shutil.which("chromium"):
         page = Browser(program, os.path.abspath("profile"))
         cleanup.callback(page.close)
-        page.open(dashboard.url)
+        page.open(dashboard.page)
         until(lambda: page.text("#apps"), lambda text: "chat" in text)
         page.evaluate("location.hash = '#/machines'")
         until(lambda: page.text("#language-models"), lambda text: "first token after" in text and "tokens/s per stream" in text)
@@ -309,7 +311,7 @@ def browser():
     dashboard = Dashboard(*mesh)
     page = Browser(program, os.path.abspath("profile"))
     cleanup.callback(page.close)
-    page.open(dashboard.url)
+    page.open(dashboard.page)
     dashboard.job(job, lambda job: is_busy(job, 4))
     crash_worker(dashboard, job)
     for selector, text in [("#jobs", job), ("#calls", "tiles::render"), ("#actors", "totals"), ("#members", "node-b"), ("#cpu", "%"),

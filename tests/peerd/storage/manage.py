@@ -473,7 +473,7 @@ def dashboard():
 
     program = shutil.which("chromium") or skip("the page itself needs Chromium")
     browser = cleanup.enter_context(contextlib.closing(Browser(program, os.path.abspath("profile"))))
-    browser.open(page.url)
+    browser.open(page.page)
     until(lambda: "first <i>é</i>" in browser.text("#steps"))
     for selector, text in (("#failed-calls", "no <b>word</b>"), ("#calls", "words::spell (step)"),
                            ("#capacity", "2 of 8"), ("#schedules", "0 0 29 2 *"), ("#ended .bad", "failed"),

@@ -189,7 +189,7 @@ TEST_CASE("the dashboard and /metrics show a deployment's rate, latency, batch s
     site s("1");
     REQUIRE(s.post("/resize/2") == 204);
     clients load(s.url, 4);
-    process dashboard = covey_test::peerd({"dashboard", "--address", s.mesh, "--listen", "127.0.0.1:0"});
+    process dashboard = covey_test::peerd({"dashboard", "--no-token", "--address", s.mesh, "--listen", "127.0.0.1:0"});
     const std::string line = dashboard.expect("dashboard at ");
     const std::string url = line.substr(0, line.find("/,"));
     json shown;

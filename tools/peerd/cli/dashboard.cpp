@@ -1,7 +1,6 @@
 // `peerd dashboard`: a mesh for people, as a page, and for Prometheus.
 #include <peerd/cli/command_line.hpp>
 #include <peerd/cli/embedded_files.hpp>
-#include <peerd/cli/logins.hpp>
 #include <peerd/common/failure.hpp>
 #include <peerd/launch/process_group.hpp>
 #include <peerd/observe/watch.hpp>
@@ -182,12 +181,10 @@ std::string read_token_file(const std::string& path) {
     return token;
 }
 
-/// A login or a user's certificate stands for one person, whose view is not for the host's other users.
+/// The dashboard reads with its user's keys, so its view is not for the host's other users.
 std::string token_of(const dashboard_options& options) {
     if (!options.token_file.empty()) return read_token_file(options.token_file);
-    const std::string& certificate = options.view.mesh.certificates.certificate;
-    const bool is_login = !certificate.empty() && certificate.ends_with("/" + current_login() + "/person.crt");
-    if (options.has_no_token || (!is_login && !viewer_of(options.view.mesh).is_user)) return {};
+    if (options.has_no_token) return {};
     std::random_device random;
     std::string token;
     for (int i = 0; i < 4; ++i) token += covey::util::to_hex(random(), 8);
@@ -252,15 +249,15 @@ void add_dashboard(command_line& line) {
         line.add<dashboard_options>("dashboard", "Serve a web dashboard and Prometheus metrics until Ctrl-C", run_dashboard);
     command.footer(
         "Routes: / (page), /metrics (Prometheus), /state.json (page data). If the member at --address fails, others are used.\n"
-        "The page is read-only. With a login it needs the token in the printed address; otherwise every user of this host can read it.\n"
+        "The page is read-only. It needs the token in the printed address.\n"
         "For remote access: ssh -L 7480:127.0.0.1:7480 THIS-MACHINE");
     add_value(command, "--listen", "ADDRESS:PORT", options.listen, "HTTP listen address; port 0 picks a free port")
         ->transform(as_address(7480))
         ->capture_default_str();
     command.add_flag("--publish-logs", options.publishes_logs, "Show the logs of jobs even if --listen is not a loopback address");
-    CLI::Option* const token_file = add_value(command, "--token-file", "FILE", options.token_file,
-                                              "Require this token, as for Prometheus (default: a new one for a login)");
-    command.add_flag("--no-token", options.has_no_token, "Require no token, even with a login")->excludes(token_file);
+    CLI::Option* const token_file =
+        add_value(command, "--token-file", "FILE", options.token_file, "Require this token, as for Prometheus (default: a new one)");
+    command.add_flag("--no-token", options.has_no_token, "Let everybody who reaches the address read it")->excludes(token_file);
     add_view_options(command, options.view);
 }
 
