@@ -471,7 +471,10 @@ COVEY_INLINE task<void> make_attempts(const attempt_options& options, const reso
                                       typed_call& call) {
     const bool is_simple = options.target && what == nullptr && options.retries <= 0 && !options.idempotent && !options.at_most_once &&
                            options.retry_if == nullptr;
-    return is_simple ? call_once(options, entry, call) : attempts::run(options, what, entry, call);
+    // call_once would only pass on a call of this peer.
+    const task_context* const here = running_context();
+    const bool is_local = here != nullptr && here->peer != nullptr && options.target == calls_of(*here).self();
+    return is_simple && !is_local ? call_once(options, entry, call) : attempts::run(options, what, entry, call);
 }
 
 COVEY_INLINE task<void> continue_attempts(const attempt_options& options, const function_entry& entry, typed_call& call,
