@@ -1,6 +1,6 @@
 """One probe, started in every way: launches.py host|image|pip|conda
 
-The expectations are those of "What a program can rely on" in docs/reference/environments.md, and `check` names each listed difference.
+The expectations are those of "What a program can rely on" in docs/how-to/environments.md, and `check` names each listed difference.
 """
 
 import json
