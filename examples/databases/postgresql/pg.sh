@@ -1,5 +1,5 @@
 #!/bin/sh
-# Runs PostgreSQL on the volume at `data`; see docs/how-to/databases.md.
+# Runs PostgreSQL on the volume at `data`; see examples/databases/README.md.
 #   pg.sh serve PORT     serves it
 #   pg.sh apply FILE     runs the SQL of that file in one transaction, which an error rolls back
 set -eu
