@@ -72,7 +72,7 @@ FILES = {
 
 
 class Ninja(unittest.TestCase):
-    options = ("-GNinja",)
+    options: tuple[str, ...] = ("-GNinja",)
 
     def setUp(self):
         folder = tempfile.TemporaryDirectory()
@@ -144,7 +144,7 @@ class Search(unittest.TestCase):
             heads = "\n".join(line for each in folder.glob("*.ipp") for line in each.read_text().splitlines() if "COVEY_INLINE" in line)
             listing = subprocess.check_output([NM, "-C", "--defined-only", path], text=True)
             symbols = re.findall(r"^\w+ [BDRT] (.*covey::.*)", listing, re.MULTILINE)
-            command = ["sh", TOP / "cmake/on-demand", "patterns", "unused"]
+            command = ["sh", f"{TOP}/cmake/on-demand", "patterns", "unused"]
             patterns = subprocess.check_output(command, input="\n".join(symbols), text=True).splitlines()
             self.assertTrue(symbols)
             self.assertEqual(len(patterns), 3 * len(symbols))
