@@ -6,7 +6,11 @@ include_guard(GLOBAL)
 # The interface library ARCHIVE_whole compiles them all.
 function(covey_compile_on_demand objects archive)
   set(script sh ${CMAKE_CURRENT_FUNCTION_LIST_DIR}/on-demand)
-  set(pending ${CMAKE_CURRENT_BINARY_DIR}/covey_pending/$<CONFIG>)
+  # Other modules get another folder. The definition makes Make, which ignores launchers, redo the objects then, and without this function.
+  get_target_property(sources ${objects} SOURCES)
+  string(MD5 modules "${sources}")
+  set(pending ${CMAKE_CURRENT_BINARY_DIR}/covey_pending/${modules}/$<CONFIG>)
+  target_compile_definitions(${objects} PRIVATE COVEY_MODULES_${modules})
   set(ar ${CMAKE_AR})
   if(CMAKE_CXX_COMPILER_AR)  # it knows the objects of link-time optimization
     set(ar ${CMAKE_CXX_COMPILER_AR})
@@ -24,7 +28,18 @@ function(covey_compile_on_demand objects archive)
 
   set_target_properties(${archive} PROPERTIES TRANSITIVE_LINK_PROPERTIES COVEY_LINKED INTERFACE_COVEY_LINKED yes)
   set_property(GLOBAL PROPERTY covey_link_launcher ${script} link ${state} ${CMAKE_NM})
-  cmake_language(DEFER DIRECTORY ${CMAKE_SOURCE_DIR} CALL covey_launch_links ${CMAKE_SOURCE_DIR})
+  cmake_language(DEFER DIRECTORY ${CMAKE_SOURCE_DIR} CALL covey_launch_links_last 10)
+endfunction()
+
+# Other deferred calls may add targets, so it lets them go first, a limited number of times.
+function(covey_launch_links_last rounds)
+  cmake_language(DEFER GET_CALL_IDS others)
+  if(others AND rounds)
+    math(EXPR rounds "${rounds} - 1")
+    cmake_language(EVAL CODE "cmake_language(DEFER CALL covey_launch_links_last ${rounds})")
+  else()
+    covey_launch_links(${CMAKE_SOURCE_DIR})
+  endif()
 endfunction()
 
 # A launcher cannot be a usage requirement. So each target gets one, which does nothing unless the target links the archive.

@@ -29,6 +29,8 @@ target_link_libraries(mistaken PRIVATE runtime)
 add_executable(whole plain.cpp)
 target_link_libraries(whole PRIVATE runtime_whole)
 add_subdirectory(below)
+cmake_language(DEFER CALL add_executable late early.cpp)
+cmake_language(DEFER CALL target_link_libraries late PRIVATE runtime)
 """
 BELOW = """
 add_library(inner STATIC ../inner.cpp)
@@ -44,14 +46,19 @@ LIBRARY = """
 set(covey_include_dir ${CMAKE_CURRENT_SOURCE_DIR})
 include("${TOP}/cmake/library.cmake")
 include("${TOP}/cmake/on_demand.cmake")
-covey_folder_sources(sources low high other)
+file(GLOB folders RELATIVE ${covey_include_dir}/covey covey/*)
+covey_folder_sources(sources ${folders})
 add_library(modules OBJECT EXCLUDE_FROM_ALL ${sources})
 target_include_directories(modules PRIVATE .)
 target_compile_definitions(modules PRIVATE COVEY_INLINE= [[TEXT="a 'b' c"]])
 set_target_properties(modules PROPERTIES POSITION_INDEPENDENT_CODE ON)
 add_library(runtime STATIC EXCLUDE_FROM_ALL $<TARGET_OBJECTS:modules>)
 set_target_properties(runtime PROPERTIES LINKER_LANGUAGE CXX)
-covey_compile_on_demand(modules runtime)
+if(EAGER)
+  add_library(runtime_whole ALIAS runtime)
+else()
+  covey_compile_on_demand(modules runtime)
+endif()
 """
 LOW = "namespace covey::detail { struct base { static int get(); }; }\n"
 HIGH = "namespace covey { int twice(); }\n"
@@ -62,7 +69,7 @@ FILES = {
     "library/number.hpp": "constexpr int number = sizeof TEXT;\n",
     "library/covey/low/a.ipp": "#include <number.hpp>\n" + LOW + "COVEY_INLINE int covey::detail::base::get() { return number; }\n",
     "library/covey/high/a.ipp": LOW + "namespace covey {\nCOVEY_INLINE int twice() {\nreturn 2 * detail::base::get(); }\n}\n",
-    "library/covey/other/a.ipp": "namespace covey {\nCOVEY_INLINE int unused() { return 0; }\n}\n",
+    "library/covey/other/a.ipp": "namespace covey {\nstruct get { int f(); };\nCOVEY_INLINE int get::f() { return 0; }\n}\n",
     "plain.cpp": "int main() { return 1; }\n",
     "early.cpp": HIGH + "int main() { return covey::twice(); }\n",
     "inner.cpp": LOW + "int inner() { return covey::detail::base::get(); }\n",
@@ -114,10 +121,22 @@ class Ninja(unittest.TestCase):
         source = self.top / "library/covey/low/a.ipp"
         right = source.read_text()
         source.write_text(right + "static_assert(false);\n")
-        self.assertIn("static assertion failed", self.cmake("--build", "build", "--target", "indirect", succeeds=False))
+        self.assertIn("static assertion failed", self.cmake("--build", "build", "--target", "shared", succeeds=False))
+        self.assertFalse((self.top / "build/below/libshared.so").exists())
         source.write_text(right)
         self.assertEqual(self.build("early", "indirect", "dynamic"), ["high", "low"])
         self.assertEqual(self.status("early"), 16)
+
+    def test_a_build_folder_follows_other_modules_and_options(self):
+        self.build("plain")
+        (self.top / "library/covey/high").rename(self.top / "library/covey/upper")
+        self.cmake("build")
+        self.assertEqual(self.build("late"), ["low", "upper"])
+        self.cmake("--build", "build", "--target", "clean")
+        self.build("plain")
+        self.cmake("build", "-DEAGER=ON")
+        self.assertEqual(self.build("late"), [])
+        self.assertEqual(self.status("late"), 16)
 
 
 @unittest.skipUnless(shutil.which("make"), "make is not installed")
@@ -147,8 +166,8 @@ class Search(unittest.TestCase):
             command = ["sh", f"{TOP}/cmake/on-demand", "patterns", "unused"]
             patterns = subprocess.check_output(command, input="\n".join(symbols), text=True).splitlines()
             self.assertTrue(symbols)
-            self.assertEqual(len(patterns), 3 * len(symbols))
-            missed = [each for i, each in enumerate(symbols) if not any(text in heads for text in patterns[3 * i : 3 * i + 3])]
+            self.assertEqual(len(patterns), 2 * len(symbols))
+            missed = [each for i, each in enumerate(symbols) if not any(text in heads for text in patterns[2 * i : 2 * i + 2])]
             self.assertEqual(missed, [])
 
 
