@@ -5,7 +5,7 @@
 #include <peerd/bundles/libraries.hpp>
 #include <peerd/bundles/named_files.hpp>
 #include <peerd/bundles/starter.hpp>
-#include <peerd/bundles/work_folder.hpp>
+#include <peerd/common/disk_space.hpp>
 #include <peerd/common/failure.hpp>
 
 #include <covey/util/hex.hpp>
@@ -14,12 +14,16 @@
 #include <algorithm>
 #include <cerrno>
 #include <cstdlib>
+#include <ctime>
 #include <filesystem>
 #include <map>
+#include <set>
 #include <stdexcept>
 #include <system_error>
 
 #include <elf.h>
+#include <fcntl.h>
+#include <sys/sendfile.h>
 #include <unistd.h>
 
 namespace peerd {
@@ -27,6 +31,113 @@ namespace peerd {
 namespace {
 
 namespace fs = std::filesystem;
+namespace images = covey::detail::images;
+
+// ---- Writing the files of a bundle. Every function blocks, and throws std::runtime_error.
+
+/// The owner can always read it, as the submitter could.
+void set_mode_and_time(const std::string& path, const bundle_manifest::file& entry) {
+    constexpr std::int64_t second = 1'000'000'000;
+    bool is_set = true;
+    if (entry.mode && entry.link.empty())
+        is_set = chmod(path.c_str(), entry.blob.empty() ? *entry.mode | 0500 : (*entry.mode & 0777) | 0400) == 0;
+    if (is_set && entry.modified_ns) {
+        const std::int64_t rest = *entry.modified_ns % second;
+        const timespec time{*entry.modified_ns / second - (rest < 0 ? 1 : 0), rest < 0 ? rest + second : rest};
+        const timespec times[] = {{0, UTIME_OMIT}, time};
+        is_set = utimensat(AT_FDCWD, path.c_str(), times, AT_SYMLINK_NOFOLLOW) == 0;
+    }
+    if (!is_set) throw std::system_error(errno, std::generic_category(), "cannot set the mode and time of " + path);
+}
+
+std::size_t stamp_of_state(const std::string& name, std::uint64_t bytes, timespec time) {
+    return std::hash<std::string>()(name + "//" + std::to_string(bytes) + "/" + std::to_string(time.tv_sec) + "." +
+                                    std::to_string(time.tv_nsec));
+}
+
+/// Makes a new file of a part of a blob, and returns it open for writing.
+descriptor copy_blob_range(const std::string& blob, std::uint64_t offset, std::uint64_t bytes, const fs::path& to, bool is_executable) {
+    const descriptor source(open(blob.c_str(), O_RDONLY | O_CLOEXEC));
+    descriptor target(open(to.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, is_executable ? 0700 : 0600));
+    if (!source || !target) throw std::system_error(errno, std::generic_category(), "cannot create " + to.string());
+    for (auto at = static_cast<off_t>(offset); bytes != 0;) {
+        const ssize_t n = sendfile(target.get(), source.get(), &at, std::min<std::uint64_t>(bytes, 1u << 30));
+        if (n < 0) throw std::system_error(errno, std::generic_category(), "cannot write " + to.string());
+        if (n == 0) throw std::runtime_error("invalid bundle: a file is longer than its blob");
+        bytes -= static_cast<std::uint64_t>(n);
+    }
+    return target;
+}
+
+/// Returns a hash of a file's name, size and time.
+std::size_t stamp_of_file(const std::string& path, const std::string& name) {
+    struct stat info{};
+    lstat(path.c_str(), &info);
+    return stamp_of_state(name, static_cast<std::uint64_t>(info.st_size), info.st_mtim);
+}
+
+/// Adds the files, folders and links, with their modes and times, to a folder that has no links. Writes nothing through a link. Returns
+/// the `stamp_of_file` of each.
+/// Links come after all files and folders, so one with the name of either fails. Modes come last, because they may forbid writing.
+std::vector<std::size_t> write_files(program_store& store, const std::vector<bundle_manifest::file>& files, const std::string& root) {
+    std::uint64_t bytes = 0;
+    for (const bundle_manifest::file& each : files) bytes += each.bytes;
+    require_room_for_job("the job's files", store.directory(), bytes);
+    std::map<std::string, std::string> blobs;
+    for (const bundle_manifest::file& each : files) {
+        const fs::path path = fs::path(root) / each.path;
+        fs::create_directories(each.blob.empty() && each.link.empty() ? path : path.parent_path());
+        if (each.blob.empty()) continue;
+        std::string& blob = blobs[each.blob];
+        if (blob.empty()) blob = require_blob(store, each.blob);
+        copy_blob_range(blob, each.offset, each.bytes, path, each.is_executable);
+    }
+    for (const bundle_manifest::file& each : files) {
+        if (!each.link.empty()) fs::create_symlink(each.link, fs::path(root) / each.path);
+    }
+    std::vector<std::size_t> stamps;
+    std::set<fs::path> folders;
+    for (const bundle_manifest::file& each : files) {
+        set_mode_and_time(root + "/" + each.path, each);
+        stamps.push_back(stamp_of_file(root + "/" + each.path, each.path));
+        for (fs::path folder = fs::path(each.path).parent_path(); !folder.empty() && folders.insert(folder).second;
+             folder = folder.parent_path())
+            stamps.push_back(stamp_of_file((root + "/").append(folder), folder));
+        // stamp_task_folder moves the time of a file that is this new.
+        if (const std::time_t second = each.modified_ns.value_or(0) / 1'000'000'000; second >= std::time(nullptr))
+            stamps.push_back(stamp_of_state(each.path, each.bytes, {second - 1, 999'999'999}));
+    }
+    return stamps;
+}
+
+/// Makes an empty folder for a volume at `path` below `root`. It replaces a link that leads to no files of the job.
+void make_mount_point(const std::string& root, const std::string& path) {
+    const std::string failure = "cannot put a volume at " + path + ": ";
+    const auto require_no_files = [&](const std::string& folder) {
+        if (fs::exists(folder) && !(fs::is_directory(folder) && fs::is_empty(folder)))
+            throw_failure(failure_code::bad_argument, failure + "--files or --working-dir has files there",
+                          "add --exclude /" + path + ", or choose another path");
+    };
+    std::error_code missing;
+    fs::path folder = root;
+    for (const fs::path& name : fs::path(path)) {
+        if (fs::is_symlink(folder))
+            throw_failure(failure_code::failed, failure + folder.filename().string() + " is a link", "name the folder that it leads to");
+        fs::permissions(folder, fs::perms::owner_all, fs::perm_options::add, missing);
+        folder /= name;
+    }
+    if (fs::is_symlink(folder)) {
+        if (fs::read_symlink(folder).is_relative()) require_no_files(root + images::resolve_in(root, path));
+        fs::remove(folder);
+    }
+    if (fs::is_directory(folder)) fs::permissions(folder, fs::perms::owner_all, fs::perm_options::add);
+    // Version control needs such a file to keep an empty folder.
+    for (const char* const each : {".gitkeep", ".keep", ".gitignore"}) fs::remove(folder / each, missing);
+    require_no_files(folder);
+    fs::create_directories(folder);
+}
+
+// ---- Programs and mounts
 
 /// DT_RPATH outranks LD_LIBRARY_PATH, so the host's files would replace the shipped ones. A copy gets DT_RUNPATH, which ranks below.
 void place_binary(const std::string& blob, const fs::path& to) {
@@ -48,7 +159,7 @@ void require_bubblewrap(const std::string& failure) {
 
 /// Returns false if only "/" exists of that path.
 bool check_mount_point(const std::string& root, const std::string& path) {
-    for (fs::path each = covey::detail::images::resolve_in(root, path); each != "/"; each = each.parent_path()) {
+    for (fs::path each = images::resolve_in(root, path); each != "/"; each = each.parent_path()) {
         if (fs::is_directory(root + each.string())) return true;
         if (fs::exists(root + each.string()))
             throw std::runtime_error("cannot put a volume at " + path + ": " + each.string() + " is not a folder");
@@ -63,7 +174,7 @@ workspace::workspace(program_store& store, const std::string& hash, const worksp
     if (const std::string fault = find_exec_fault(store.directory()); !fault.empty()) throw_failure(failure_code::start_failed, fault);
     std::optional<bundle_manifest> manifest = read_manifest(m_file);
     // A script may write beside itself, so it must not run in the store, which all jobs share.
-    if (!manifest && (!layout.program_name.empty() || covey::detail::images::read_text(m_file, 2) == "#!")) {
+    if (!manifest && (!layout.program_name.empty() || images::read_text(m_file, 2) == "#!")) {
         const std::string name = fs::path(layout.program_name.empty() ? hash : layout.program_name).filename();
         manifest.emplace().name = is_contained_path(name) ? name : "program";
         manifest->program = hash;
@@ -85,7 +196,7 @@ void workspace::open_to_others() const {
     fs::permissions(m_folder->path(), fs::perms(0755));
     for (const std::string each : {"/bin", "/lib", "/spare"}) {
         if (!fs::exists(m_folder->path() + each)) continue;
-        covey::detail::images::walk(m_folder->path() + each, [](const std::string& path, const struct stat& info) {
+        images::walk(m_folder->path() + each, [](const std::string& path, const struct stat& info) {
             if (!S_ISLNK(info.st_mode)) chmod(path.c_str(), (info.st_mode & 0777) | 0555);
             return true;
         });
@@ -96,7 +207,7 @@ workspace::workspace(const std::string& file, bool is_in_image, const bundle_opt
     : m_file(file), m_is_local(true) {
     use_image(unpack_image(*options.built), options.built->has_base, options.built->environment);
     if (!has_base()) return;
-    m_folder.emplace(covey::detail::images::user_cache_directory() + "/images/workspaces");
+    m_folder.emplace(images::user_cache_directory() + "/images/workspaces");
     if (is_in_image && options.files.empty() && options.working_directory.empty() && options.built->directory.size() > 1)
         m_directory = options.built->directory;
     m_mounts[workspace_in_image + "/work"] = {mount_kind::writable,
@@ -160,7 +271,7 @@ void workspace::place_program(program_store& store, const bundle_manifest& manif
     if (own.differs) m_warnings.push_back("this host's " + own.path + " runs, which differs from your " + wanted.path);
 
     // A confined job must not learn what the host has, and does not see it anyway.
-    if (!wanted.environment.empty() && (m_is_confined || covey::detail::images::type_of_target(wanted.environment) == S_IFDIR)) {
+    if (!wanted.environment.empty() && (m_is_confined || images::type_of_target(wanted.environment) == S_IFDIR)) {
         m_first_folders = wanted.environment + ":";
     } else if (!wanted.environment.empty() && !has_starter) {
         m_warnings.push_back("this host lacks your virtual environment " + wanted.environment +
@@ -173,7 +284,6 @@ void workspace::place_program(program_store& store, const bundle_manifest& manif
 
 /// An absolute path means the host's file if the host has one, unless it leads into a folder that was sent.
 void workspace::place_named_files(program_store& store, const bundle_manifest& manifest) {
-    namespace images = covey::detail::images;
     const std::string apart = ".covey-files";
     std::map<std::string, bundle_manifest::file> copies;
     for (bundle_manifest::file each : manifest.named) {
@@ -308,8 +418,8 @@ bool workspace::is_as_sent(const std::string& name, const std::string& moved_to)
 std::vector<std::string> workspace::result_folders() const {
     std::vector<std::string> all{"work"};
     if (!has_base() || starts_in_own_folder()) return all;
-    for (const std::string& each : covey::detail::images::names_in(path())) {
-        if (each.starts_with(".layer-")) all.push_back(each + "/upper" + covey::detail::images::resolve_in(m_image->root, m_directory));
+    for (const std::string& each : images::names_in(path())) {
+        if (each.starts_with(".layer-")) all.push_back(each + "/upper" + images::resolve_in(m_image->root, m_directory));
     }
     return all;
 }
@@ -317,7 +427,7 @@ std::vector<std::string> workspace::result_folders() const {
 std::string workspace::set_aside_results() const {
     const std::string root = path() + "/work";
     bool has_results = false;
-    covey::detail::images::walk(root, [&](const std::string& each, const struct stat& info) {
+    images::walk(root, [&](const std::string& each, const struct stat& info) {
         has_results = has_results || (S_ISREG(info.st_mode) && !is_as_sent(each.substr(root.size() + 1)));
         return !has_results && !each.ends_with("/__pycache__");
     });

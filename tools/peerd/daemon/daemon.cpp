@@ -1,7 +1,9 @@
 #include <peerd/daemon/daemon.hpp>
 
+#include <peerd/access/accounts.hpp>
 #include <peerd/access/audit_records.hpp>
 #include <peerd/access/function_service.hpp>
+#include <peerd/access/invitations.hpp>
 #include <peerd/access/job_logins.hpp>
 #include <peerd/access/rights.hpp>
 #include <peerd/access/spare_logins.hpp>
@@ -13,29 +15,34 @@
 #include <peerd/autoscale/autoscale_service.hpp>
 #include <peerd/autoscale/autoscaler.hpp>
 #include <peerd/bundles/workspace.hpp>
+#include <peerd/common/audit_log.hpp>
 #include <peerd/common/idle_ticks.hpp>
 #include <peerd/common/observer.hpp>
+#include <peerd/common/services.hpp>
 #include <peerd/common/text.hpp>
-#include <peerd/daemon/gpu_model.hpp>
 #include <peerd/daemon/membership_log.hpp>
 #include <peerd/daemon/restore.hpp>
-#include <peerd/daemon/sharing_services.hpp>
 #include <peerd/daemon/upgrade_notes.hpp>
 #include <peerd/hosting/bundle_transfer.hpp>
+#include <peerd/hosting/confinement.hpp>
 #include <peerd/hosting/demand.hpp>
 #include <peerd/hosting/gpu_device_files.hpp>
 #include <peerd/hosting/host_checks.hpp>
 #include <peerd/jobs/job_agent.hpp>
 #include <peerd/jobs/job_leader.hpp>
 #include <peerd/jobs/kept_logs.hpp>
+#include <peerd/jobs/shares.hpp>
 #include <peerd/launch/process_group.hpp>
 #include <peerd/observe/job_relay.hpp>
 #include <peerd/storage/job_volumes.hpp>
+#include <peerd/storage/storage_access.hpp>
 #include <peerd/storage/storage_identity.hpp>
+#include <peerd/storage/user_storage.hpp>
 
 #include <covey/call/detail/certificate_rules.hpp>
 #include <covey/call/detail/node_types.hpp>
 #include <covey/fabric/detail/host.hpp>
+#include <covey/sched/blocking.hpp>
 #include <covey/sched/machine.hpp>
 #include <covey/task/schedule.hpp>
 #include <covey/task/timeout.hpp>
@@ -43,10 +50,14 @@
 
 #include <nlohmann/json.hpp>
 
+#include <algorithm>
 #include <csignal>
 #include <cstdio>
 #include <filesystem>
+#include <fstream>
 #include <list>
+#include <set>
+#include <sstream>
 #include <thread>
 
 #include <malloc.h>
@@ -151,20 +162,25 @@ public:
                  }),
           m_storage(options.state, options.scaling.is_worker),
           m_volumes(m_jobs, host, m_storage),
-          m_sharing(options, m_records, m_storage, host, config) {}
+          m_audit(options.state.directory) {
+        if (!options.mesh.certificates.empty()) prepare_for_users(config);
+    }
 
     /// Call it before the peer has links.
-    void attach(covey::service_host& services) { m_sharing.attach(services); }
+    void attach(covey::service_host& services) {
+        provide(services, m_audit);
+        if (m_accounts) m_accounts->attach(services);
+    }
 
     void start(covey::peer& self) {
         const std::string address = to_string(self.address());
         const std::chrono::milliseconds lease = std::chrono::seconds(m_options.state.lease_s);
         m_records.attach(self);
-        m_sharing.audit().connect(self.members().front().name(), [this] { m_audit_changed.set(); });
+        m_audit.connect(self.members().front().name(), [this] { m_audit_changed.set(); });
         covey::scope& tasks = m_tasks.emplace(self.root_context());
         const bool has_no_storage = m_options.scaling.is_worker && m_options.state.storage.empty();
         host_report identity = identity_of(m_options, m_records, self);
-        identity.confines = m_sharing.confines();
+        identity.confines = m_confinement && m_confinement->obstacle().empty();
         job_runner& runner = m_runner.emplace(
             m_host, tasks,
             job_runner::setup{std::move(identity),
@@ -189,9 +205,11 @@ public:
                        app_service::setup{self.members().front().name(), bound.substr(0, bound.rfind(':')),
                                           address.substr(0, address.rfind(':')), addresses_file, m_apps_changed, m_app_records_changed,
                                           m_leader.has_news(), std::bind_front(&app_forwarder::update, &forwarder)});
-        m_sharing.start(self);
+        if (m_accounts && m_confinement) provide(self.services(), *m_accounts, *m_confinement);
         mesh_options own_mesh = m_options.mesh;
         own_mesh.address = address;
+        if (const std::string& key = m_options.authority_key_file; !key.empty())
+            provide(self.services(), m_issuer.emplace(issuer::setup{own_mesh, key, m_options.secrets_key_file, m_storage.given()}));
         m_logins.emplace(std::move(own_mesh), m_records, tasks);
         provide(self.services(), m_functions.emplace(m_volumes, m_storage, m_records, addresses_file, tasks));
         provide(self.services(), static_cast<capacity_lender&>(runner));
@@ -207,7 +225,7 @@ public:
         keep_up([this] { return m_volumes.guard_disk(); }, 250ms);
         keep_up([&runner] { return as_task([&runner] { runner.check_journals(); }); }, 100ms);
         keep_up([this] { return replicate_new_entries(); }, 10s, &m_audit_changed);
-        if (!m_options.mesh.certificates.empty()) keep_up([this] { return m_sharing.refresh(); }, 1s);
+        if (m_accounts) keep_up([this] { return m_accounts.value().refresh(false); }, 1s);
         if (!m_options.authority_key_file.empty()) keep_up([this] { return renew_spare_logins(m_records); }, 10s);
         keep_up([this] { return m_abandoned.sweep(); }, 10s);
         keep_up(release_memory, 10s);
@@ -238,6 +256,31 @@ public:
     }
 
 private:
+    /// Makes the accounts and the confinement of users' jobs, and adds the label of the authority. Throws std::runtime_error.
+    void prepare_for_users(covey::peer_config& config) {
+        const covey::net::certificate_files& files = m_options.mesh.certificates;
+        const std::string own = covey::net::certificate::load(files)->name().name;
+        std::map<std::string, std::string> founders;
+        if (!m_options.authority_key_file.empty()) {
+            covey::net::authority::load(files.authority, m_options.authority_key_file);
+            config.add_label(std::string(authority_label) + "=yes");
+            founders[own] = "peer";
+            std::string administrator;
+            if (std::ifstream(std::filesystem::path(m_options.authority_key_file).replace_filename(first_administrator_file)) >>
+                administrator)
+                founders[administrator] = "deploy";
+        }
+        m_accounts.emplace(m_records, m_options.state.directory, own, std::move(founders));
+        m_confinement.emplace(job_confinement::setup{
+            {m_options.state.directory, m_host.programs().directory(), m_storage.location(), m_options.mesh.key_file, files.private_key,
+             m_options.secrets_key_file, m_options.authority_key_file, m_options.scaling.config_file},
+            m_options.shared_paths,
+            m_options.writable_paths});
+        if (!m_confinement->obstacle().empty() && !m_options.refuses_jobs)
+            std::fprintf(stderr, "peerd: warning: this daemon takes no jobs of users, because it cannot isolate them: %s\n",
+                         m_confinement->obstacle().c_str());
+    }
+
     /// Repeats a step at that interval, and at once when the event is set. A daemon that rests does so only every few seconds.
     void keep_up(task_maker step, covey::duration interval, covey::event* woken = nullptr) {
         const std::lock_guard lock(m_loops_mutex);
@@ -270,23 +313,38 @@ private:
 
     /// It lets the command that has caused an entry go on first, and takes several at once.
     covey::task<void> replicate_new_entries() {
-        if (m_sharing.audit().unreplicated(0).empty()) co_return;
+        if (m_audit.unreplicated(0).empty()) co_return;
         co_await covey::schedule_after(200ms);
         const auto alone = co_await m_replicating.lock();
-        co_await replicate_audit(m_sharing.audit(), m_records);
+        co_await replicate_audit(m_audit, m_records);
     }
 
     covey::task<void> replicate_last_entries() {
         const auto alone = co_await m_replicating.lock();
-        if (m_records.status().leader) co_await replicate_audit(m_sharing.audit(), m_records);
+        if (m_records.status().leader) co_await replicate_audit(m_audit, m_records);
+    }
+
+    covey::task<void> admit_user(const std::string& user, const job_spec& spec, std::uint32_t count, launch_options& launch) {
+        if (!m_confinement) throw host_fault("this daemon has no certificate, so it takes no jobs of users");
+        check_user_name(user);
+        co_await require_shares(m_records, spec);
+        co_await covey::blocking([&] { m_confinement->apply(launch, user, count); });
+    }
+
+    /// The folders that these variables name are mounted, so the user must not choose them: call it after all that set the user's
+    /// variables. Blocks.
+    void add_user_folders(const std::string& user, launch_options& launch) {
+        const std::string storage = make_user_storage(m_storage, user, launch.other_user), addresses = m_apps->addresses_file_of(user);
+        launch.variables.insert(launch.variables.end(), {"COVEY_JOB_STORAGE=" + storage, "COVEY_APPS_FILE=" + addresses});
     }
 
     covey::task<void> prepare_launch(const job_spec& spec, job_order& order, launch_options& launch) {
+        const std::string user = owner_in(spec.id);
         co_await m_files.fetch_for_launch(files_of(spec));
-        co_await m_sharing.admit(spec, order.count, launch);
+        if (!user.empty()) co_await admit_user(user, spec, order.count, launch);
         co_await m_apps->add_variables(spec, order, launch);
         co_await m_secrets.add_to_job(spec, launch);
-        co_await m_sharing.add_user_folders(spec, *m_apps, launch);
+        if (!user.empty()) co_await covey::blocking([&] { add_user_folders(user, launch); });
         m_functions->add_to_replica(spec, launch);
         m_logins->add_to_job(spec, launch);
         co_await withhold_wrong_storage(spec, launch);
@@ -337,7 +395,10 @@ private:
     abandoned_jobs m_abandoned{m_jobs};
     own_storage m_storage;
     job_volumes m_volumes;
-    sharing_services m_sharing;
+    audit_log m_audit;
+    std::optional<account_service> m_accounts;  // it and the next need certificates
+    std::optional<job_confinement> m_confinement;
+    std::optional<issuer> m_issuer;
     std::optional<covey::scope> m_tasks;  // it and the rest exist after `start`
     std::optional<job_runner> m_runner;
     std::optional<job_agent> m_agent;
@@ -346,6 +407,29 @@ private:
     std::optional<job_logins> m_logins;
     std::optional<function_service> m_functions;
 };
+
+/// Returns the first word with a digit: "A100" for "NVIDIA A100-SXM4-80GB", and "4090" for "NVIDIA GeForce RTX 4090".
+std::string short_gpu_model(std::string name) {
+    std::ranges::replace(name, '-', ' ');
+    std::istringstream words(name);
+    for (std::string word; words >> word;) {
+        if (word.find_first_of("0123456789") != std::string::npos) return word;
+    }
+    return {};
+}
+
+/// For the label by which a job or function asks for a model of GPU. Returns an empty text unless all GPUs of this host are of
+/// one model.
+std::string find_gpu_model() {
+    std::set<std::string> models;
+    std::error_code no_driver;
+    for (const auto& each : std::filesystem::directory_iterator("/proc/driver/nvidia/gpus", no_driver)) {
+        std::string line;
+        std::getline(std::ifstream(each.path() / "information"), line);
+        models.insert(line.starts_with("Model:") ? short_gpu_model(line) : "");
+    }
+    return models.size() == 1 ? *models.begin() : "";
+}
 
 covey::peer_config config_of(const up_options& options) {
     covey::peer_config config = options.peer;

@@ -3,7 +3,10 @@
 
 #include <peerd/launch/control_group.hpp>
 
+#include <chrono>
 #include <memory>
+#include <string>
+#include <utility>
 
 namespace peerd {
 
@@ -38,6 +41,25 @@ private:
     const delegation m_granted;
     const std::string m_jobs = m_granted.folder + "/jobs";
     std::uint64_t m_starts = 0;
+};
+
+/// Kubernetes has the kernel kill a whole container that runs out of memory. A daemon in there must kill a job before that happens.
+class memory_watch {
+public:
+    using clock = std::chrono::steady_clock;
+
+    /// Returns null unless the cgroup in `folder` is killed as a whole.
+    static std::unique_ptr<memory_watch> create(const std::string& folder);
+    explicit memory_watch(std::string folder) : m_folder(std::move(folder)) {}
+
+    /// Returns true if memory that the kernel cannot reclaim is close to the limit. Before `next_check` it returns false.
+    bool is_nearly_full(clock::time_point now);
+    /// The less memory is left, the sooner.
+    clock::time_point next_check() const noexcept { return m_next_check; }
+
+private:
+    const std::string m_folder;
+    clock::time_point m_next_check{};
 };
 
 }  // namespace peerd

@@ -7,7 +7,6 @@
 #include <peerd/hosting/gpu_device_files.hpp>
 #include <peerd/hosting/gpu_launch.hpp>
 #include <peerd/hosting/nccl_network.hpp>
-#include <peerd/hosting/rdma_libraries.hpp>
 #include <peerd/launch/nccl_settings.hpp>
 #include <peerd/launch/shared_namespaces.hpp>
 

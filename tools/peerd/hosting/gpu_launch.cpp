@@ -4,7 +4,6 @@
 #include <peerd/common/failure.hpp>
 #include <peerd/hosting/gpu_device_files.hpp>
 #include <peerd/hosting/nccl_network.hpp>
-#include <peerd/hosting/rdma_libraries.hpp>
 
 #include <covey/sched/machine.hpp>
 #include <covey/util/text.hpp>

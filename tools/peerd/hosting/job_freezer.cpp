@@ -3,12 +3,24 @@
 #include <peerd/launch/process_group.hpp>
 #include <peerd/launch/process_table.hpp>
 
+#include <covey/util/cgroup.hpp>
+
 #include <algorithm>
 #include <cerrno>
+#include <condition_variable>
 #include <csignal>
+#include <cstdlib>
 #include <fstream>
+#include <mutex>
 #include <sstream>
+#include <string>
 #include <thread>
+
+#include <sys/ptrace.h>
+#include <sys/syscall.h>
+#include <sys/types.h>
+#include <sys/wait.h>
+#include <unistd.h>
 
 namespace peerd {
 
@@ -57,7 +69,110 @@ void continue_process(pid_t pid) {
 
 bool is_frozen_cgroup(const std::string& folder) { return covey::util::read_counter(folder + "/cgroup.events", "frozen").value_or(0) != 0; }
 
+std::string status_of_thread(pid_t thread) { return covey::util::read_kernel_file("/proc/" + std::to_string(thread) + "/status"); }
+
+std::uint64_t status_number(const std::string& status, const std::string& name, int base) {
+    const std::size_t at = status.find("\n" + name + ":");
+    return at == std::string::npos ? 0 : std::strtoull(status.c_str() + at + name.size() + 2, nullptr, base);
+}
+
+bool has_thread_ended(const std::string& status) {
+    return status.empty() || status.find("\nState:\tZ") != std::string::npos || status.find("\nState:\tX") != std::string::npos;
+}
+
+/// The filter of a systemd unit kills a process that makes a forbidden call.
+bool may_call_ptrace() {
+    static const bool is_allowed = std::getenv("INVOCATION_ID") == nullptr || status_number(status_of_thread(getpid()), "Seccomp", 10) == 0;
+    return is_allowed;
+}
+
+/// A traced thread stops at any signal until its tracer has seen that. Debuggers pass these on in silence, and programs ignore them.
+bool stop_traced_thread(pid_t process, pid_t thread, const std::string& status) {
+    if (status.find("\nState:\tt") != std::string::npos) return true;
+    const std::uint64_t blocked = status_number(status, "SigBlk", 16);
+    for (const int each : {SIGURG, SIGWINCH, SIGCHLD}) {
+        if ((blocked >> (each - 1) & 1) == 0) return syscall(SYS_tgkill, process, thread, each) == 0 || errno == ESRCH;
+    }
+    return true;  // SIGSTOP would end the debugger's run, so the pause fails instead
+}
+
+bool hold_thread(pid_t process, pid_t thread) {
+    if (may_call_ptrace() && ptrace(PTRACE_SEIZE, thread, nullptr, nullptr) == 0) {
+        ptrace(PTRACE_INTERRUPT, thread, nullptr, nullptr);
+        return true;
+    }
+    const std::string status = status_of_thread(thread);
+    return has_thread_ended(status) || (status_number(status, "TracerPid", 10) != 0 && stop_traced_thread(process, thread, status));
+}
+
 }  // namespace
+
+/// Holds the threads of other processes still with ptrace. Unlike a stop by a signal, that is not reported to their parents.
+/// Its own thread is the tracer. The kernel releases all when that ends, with the signals that they were about to get. Not thread-safe.
+class thread_holder {
+public:
+    thread_holder() : m_tracer([this] { serve(); }) {}
+    thread_holder(const thread_holder&) = delete;
+    thread_holder& operator=(const thread_holder&) = delete;
+
+    ~thread_holder() {
+        {
+            const std::lock_guard lock(m_mutex);
+            m_is_ending = true;
+        }
+        m_changed.notify_all();
+        m_tracer.join();
+    }
+
+    /// Asks these threads of a process to stop, and returns false if that is not allowed. One that a debugger traces stays stopped only
+    /// while that is held too. Blocks.
+    bool hold(pid_t process, const std::vector<pid_t>& threads) {
+        if (threads.empty()) {
+            reap_ended_threads();
+            return true;
+        }
+        for (const pid_t each : threads) {
+            if (each != process) m_followers.push_back(each);
+        }
+        bool is_allowed = false;
+        std::unique_lock lock(m_mutex);
+        m_task = [&] { is_allowed = std::ranges::all_of(threads, [process](pid_t each) { return hold_thread(process, each); }); };
+        m_changed.notify_all();
+        while (!m_changed.wait_for(lock, std::chrono::milliseconds(20), [this] { return !m_task; })) reap_ended_threads();
+        return is_allowed;
+    }
+
+private:
+    void serve() {
+        std::unique_lock lock(m_mutex);
+        for (;;) {
+            m_changed.wait(lock, [this] { return m_task || m_is_ending; });
+            if (m_is_ending) return;
+            lock.unlock();
+            m_task();
+            lock.lock();
+            m_task = nullptr;
+            m_changed.notify_all();
+        }
+    }
+
+    /// An exec ends the other threads of its process, waits until their tracer has reaped them, and meanwhile blocks PTRACE_SEIZE.
+    void reap_ended_threads() const {
+        for (const pid_t each : m_followers) {
+            siginfo_t found{};
+            const auto id = static_cast<id_t>(each);
+            if (waitid(P_PID, id, &found, WEXITED | WNOHANG | WNOWAIT | __WALL) == 0 && found.si_pid != 0 && found.si_code != CLD_TRAPPED)
+                waitid(P_PID, id, &found, WEXITED | WNOHANG | __WALL);
+        }
+    }
+
+    std::vector<pid_t> m_followers;  // the threads that lead no process
+    std::mutex m_mutex;              // guards the next two
+    std::function<void()> m_task;
+    bool m_is_ending = false;
+    std::condition_variable m_changed;
+    std::thread m_tracer;
+};
 
 job_freezer::job_freezer(std::function<job_roots()> roots, std::chrono::seconds limit)
     : m_roots(std::move(roots)), m_first(m_roots()), m_limit(limit), m_deadline(std::chrono::steady_clock::now() + limit) {
@@ -70,6 +185,8 @@ job_freezer::job_freezer(std::function<job_roots()> roots, std::chrono::seconds 
         throw;
     }
 }
+
+job_freezer::~job_freezer() { thaw(); }
 
 /// Does nothing where that is not possible, as before Linux 5.2.
 void job_freezer::freeze_cgroups() {
@@ -110,7 +227,7 @@ bool job_freezer::hold_threads(pid_t pid) {
     for_each_numbered((folder_of_process(pid) + "/task").c_str(), [&](int, const char*, pid_t thread) {
         if (m_asked_threads.insert(thread).second) threads.push_back(thread);
     });
-    if (!m_holder) m_holder.emplace();
+    if (!m_holder) m_holder = std::make_unique<thread_holder>();
     return m_holder->hold(pid, threads);
 }
 

@@ -2,16 +2,19 @@
 #pragma once
 
 #include <peerd/hosting/job_roots.hpp>
-#include <peerd/hosting/thread_holder.hpp>
 
 #include <chrono>
 #include <cstdint>
 #include <functional>
+#include <memory>
 #include <optional>
 #include <set>
 #include <stdexcept>
+#include <vector>
 
 namespace peerd {
+
+class thread_holder;
 
 /// The job is starting or ending, so it is left alone. A later try may work.
 struct job_in_transition : std::runtime_error {
@@ -27,7 +30,7 @@ public:
     job_freezer(std::function<job_roots()> roots, std::chrono::seconds limit);
     job_freezer(const job_freezer&) = delete;
     job_freezer& operator=(const job_freezer&) = delete;
-    ~job_freezer() { thaw(); }
+    ~job_freezer();
 
     /// Throws if the pause must end. It is cheap.
     void check_time() const;
@@ -53,7 +56,7 @@ private:
     const std::chrono::seconds m_limit;
     const std::chrono::steady_clock::time_point m_deadline;
     std::vector<std::string> m_frozen;
-    std::optional<thread_holder> m_holder;
+    std::unique_ptr<thread_holder> m_holder;
     std::set<pid_t> m_asked_threads;
     std::vector<held_process> m_held;  // parents first
 };

@@ -5,7 +5,6 @@
 #include <peerd/hosting/cgroup_tree.hpp>
 #include <peerd/hosting/drain.hpp>
 #include <peerd/hosting/host_faults.hpp>
-#include <peerd/hosting/memory_watch.hpp>
 #include <peerd/launch/process_table.hpp>
 
 #include <algorithm>

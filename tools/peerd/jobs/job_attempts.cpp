@@ -5,7 +5,6 @@
 #include <peerd/bundles/starter.hpp>
 #include <peerd/hosting/host_faults.hpp>
 #include <peerd/jobs/job_growth.hpp>
-#include <peerd/jobs/task_folder.hpp>
 #include <peerd/records/record_store.hpp>
 
 #include <covey/net/hello.hpp>

@@ -1,13 +1,12 @@
 // The part of job_scheduler that starts queued jobs, or says why they wait.
+#include <peerd/jobs/fair_shares.hpp>
 #include <peerd/jobs/job_scheduler.hpp>
 
 #include <peerd/jobs/backfill.hpp>
 #include <peerd/jobs/cost.hpp>
-#include <peerd/jobs/idle_replicas.hpp>
 #include <peerd/jobs/job_arrays.hpp>
 #include <peerd/jobs/job_placement.hpp>
 #include <peerd/jobs/job_ranks.hpp>
-#include <peerd/jobs/parent_jobs.hpp>
 #include <peerd/jobs/volume_queue.hpp>
 
 #include <covey/util/assert.hpp>
@@ -15,21 +14,9 @@
 #include <algorithm>
 #include <cstdlib>
 #include <iterator>
+#include <tuple>
 
 namespace peerd {
-
-struct job_scheduler::placement_round {
-    std::vector<job_record>& jobs;
-    time now;
-    std::int64_t wall_ms;
-    fair_queue queue;
-    volume_queue& volumes;
-    std::vector<host_capacity> idle{}, hosts{};  ///< the same daemons, without and with what runs there
-    std::optional<backfill> earlier{};
-    std::optional<std::map<daemon_id, host_load>> beside_apps{};  ///< empty without apps
-    std::vector<job_record> parents = find_waiting_parents(jobs);
-    std::optional<std::vector<host_capacity>> beside_parents{};  ///< and apps
-};
 
 namespace {
 
@@ -83,7 +70,162 @@ bool expire_refusals(job_progress& progress, std::int64_t wall_ms) {
     return !progress.refused_at_ms.empty();
 }
 
+// ---- Jobs that may be waiting for the jobs that they have submitted
+
+/// Returns the running jobs and batches that have a waiting descendant. The queue must not count on their end before that has run.
+std::vector<job_record> find_waiting_parents(const std::vector<job_record>& jobs) {
+    std::set<std::string> ids;
+    for (const job_record& each : jobs) {
+        const job_settings& settings = each.spec.settings;
+        if (each.phase != job_phase::queued || settings.ancestors.empty()) continue;
+        if (!is_array(each.spec) || startable_tasks(each) != 0 || !settings.array.held_tasks.value_or("").empty())
+            ids.insert(settings.ancestors.begin(), settings.ancestors.end());
+    }
+    std::vector<job_record> parents;
+    for (const job_record& each : jobs) {
+        if (!ids.empty() && each.phase == job_phase::running && each.stopped_by.empty() && ids.contains(array_of_batch(each.spec.id)))
+            parents.push_back(each);
+    }
+    return parents;
+}
+
+/// Returns true if the job fits its owner's quota beside those.
+bool fits_quota_beside(const job_spec& spec, const quota& limits, const std::vector<job_record>& parents) {
+    if (limits.is_unlimited()) return true;
+    return limits.room_for(spec.needs, fair_queue(parents, {}, 0).held_by_owner(spec)) >= spec.peers;
+}
+
+/// Returns how the reason of a job ends that cannot start while those run.
+std::string describe_waiting_parents(const job_spec& spec, const std::vector<job_record>& parents) {
+    const std::vector<std::string>& own = spec.settings.ancestors;
+    const auto is_parent = [&parents](const std::string& id) {
+        return std::ranges::any_of(parents, [&id](const job_record& each) { return array_of_batch(each.spec.id) == id; });
+    };
+    const auto nearest = std::find_if(own.rbegin(), own.rend(), is_parent);
+    if (nearest == own.rend()) return "; jobs hold that which may be waiting for jobs that they have submitted";
+    return "; it cannot start while job " + *nearest + " runs, which has submitted it, so stop one of them if that waits for it";
+}
+
+// ---- The idle replicas that give their GPUs to waiting jobs and replicas
+//
+// An app's controller writes replica_settings::spare. The scheduler answers with `is_wanted`, and the controller stops that replica unless
+// a request has come meanwhile.
+
+using daemon_filter = std::function<bool(const job_record&, const host_capacity&)>;
+
+/// What the daemons have left, and what each owner holds, beside some jobs.
+struct occupancy {
+    std::vector<host_capacity> hosts;
+    fair_queue owners{{}, {}, 0};
+
+    void add(const job_record& job) {
+        reserve_shares(hosts, job);
+        owners.charge(job, 0);
+    }
+};
+
+class replica_chooser {
+public:
+    replica_chooser(std::vector<job_record>& jobs, const std::vector<host_capacity>& idle, const quota_table& quotas,
+                    const daemon_filter& may_use)
+        : m_idle(idle), m_quotas(quotas), m_may_use(may_use), m_staying{idle} {
+        for (job_record& job : jobs) {
+            const bool is_leaving = is_replica_id(job.spec.id) && !who_stops(job).empty();
+            if (job.phase != job_phase::running || is_leaving) continue;
+            is_replica_id(job.spec.id) && job.spec.settings.replica.spare ? m_spare.push_back(&job) : m_staying.add(job);
+        }
+    }
+
+    void make_room_for(const job_record& job) {
+        std::set<const job_record*> leaving;
+        if (place(job, leaving).empty()) leaving = candidates_for(job);
+        job_record started = job;
+        started.shares = place(job, leaving);
+        if (started.shares.empty()) return;
+        for (const job_record* const each : m_spare) {
+            if (leaving.erase(each) != 0 && place(job, leaving).empty()) leaving.insert(each);
+        }
+        started.shares = place(job, leaving);
+        m_staying.add(started);
+        for (job_record* const each : m_spare) {
+            if (!leaving.contains(each)) continue;
+            each->spec.settings.replica.is_wanted = true;
+            ++m_taken[app_of_replica(each->spec.id)];
+        }
+        std::erase_if(m_spare, [&leaving](const job_record* each) { return leaving.contains(each); });
+    }
+
+private:
+    /// Returns as many of each app as it can spare, first those on daemons that suit the job. Others only count against a quota.
+    std::set<const job_record*> candidates_for(const job_record& job) const {
+        std::set<daemon_id> suitable;
+        for (const host_capacity& each : m_idle) {
+            if (m_may_use(job, each)) suitable.insert(each.host->daemon);
+        }
+        std::vector<job_record*> ordered = m_spare;
+        const auto rank = [&](const job_record* each) {
+            return std::tuple(!suitable.contains(each->shares[0].daemon), each->shares[0].daemon, each);
+        };
+        std::sort(ordered.begin(), ordered.end(), [&](const job_record* a, const job_record* b) { return rank(a) < rank(b); });
+        std::set<const job_record*> found;
+        std::map<std::string_view, std::uint64_t> taken = m_taken;
+        for (const job_record* const each : ordered) {
+            if (taken[app_of_replica(each->spec.id)]++ < each->spec.settings.replica.spare.value_or(0)) found.insert(each);
+        }
+        return found;
+    }
+
+    std::vector<job_share> place(const job_record& job, const std::set<const job_record*>& leaving) const {
+        occupancy then = m_staying;
+        for (const job_record* const each : m_spare) {
+            if (!leaving.contains(each)) then.add(*each);
+        }
+        if (quota_of(m_quotas, job.spec).room_for(job.spec.needs, then.owners.held_by_owner(job.spec)) < job.spec.peers) return {};
+        std::erase_if(then.hosts, [&](const host_capacity& each) { return !m_may_use(job, each); });
+        return place_job(then.hosts, job);
+    }
+
+    const std::vector<host_capacity>& m_idle;
+    const quota_table& m_quotas;
+    const daemon_filter& m_may_use;
+    occupancy m_staying;
+    std::vector<job_record*> m_spare;
+    std::map<std::string_view, std::uint64_t> m_taken;  // by app
+};
+
+/// Marks only replicas without which a job cannot start, and none for a job that would still wait.
+/// `waiting`: those of `jobs` that have found no place, in the order of the queue. `idle`: the daemons without their jobs.
+void mark_wanted_replicas(std::vector<job_record>& jobs, const std::vector<const job_record*>& waiting,
+                          const std::vector<host_capacity>& idle, const quota_table& quotas, const daemon_filter& may_use) {
+    constexpr std::size_t max_jobs_of_owner = 16;  // in one round
+    bool has_spare = false;
+    for (job_record& job : jobs) {
+        job.spec.settings.replica.is_wanted = false;
+        has_spare = has_spare || (job.phase == job_phase::running && is_replica_id(job.spec.id) && job.spec.settings.replica.spare);
+    }
+    if (!has_spare || waiting.empty()) return;
+    replica_chooser chooser(jobs, idle, quotas, may_use);
+    std::map<std::string, std::size_t> tried;
+    for (const job_record* const job : waiting) {
+        if (job->spec.needs.gpus == 0 || job->spec.settings.replica.spare || kind_of_reason(*job) == reason_kind::fits_nowhere) continue;
+        if (tried[owner_of(job->spec)]++ < max_jobs_of_owner) chooser.make_room_for(*job);
+    }
+}
+
 }  // namespace
+
+struct job_scheduler::placement_round {
+    std::vector<job_record>& jobs;
+    time now;
+    std::int64_t wall_ms;
+    fair_queue queue;
+    volume_queue& volumes;
+    std::vector<host_capacity> idle{}, hosts{};  ///< the same daemons, without and with what runs there
+    std::optional<backfill> earlier{};
+    std::optional<std::map<daemon_id, host_load>> beside_apps{};  ///< empty without apps
+    std::vector<job_record> parents = find_waiting_parents(jobs);
+    std::optional<std::vector<host_capacity>> beside_parents{};  ///< and apps
+};
 
 host_capacity job_scheduler::capacity_beside_loans(const host& daemon) {
     host_capacity left{&daemon.report, daemon.report.capacity, daemon.report.gpus, 0};

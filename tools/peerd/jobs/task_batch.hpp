@@ -15,6 +15,16 @@ inline constexpr const char* moved_outputs_folder = "done";
 /// Returns the paths of --output, with the task's number for {task} if it is an array's.
 std::vector<std::string> outputs_of_task(const job_settings& settings, std::uint32_t task);
 
+// These two keep a task from finding anything of another. A batch ends with the first task that leaves a process, or a file in a private
+// folder, so the next task gets new ones. The batch's shell checks that without starting a process.
+
+/// Notes the times of all in the workspace's working directory, except its volumes. Blocks. Throws std::runtime_error.
+void stamp_task_folder(const std::string& workspace, const job_settings& settings);
+
+/// Returns shell code that defines the function `covey_is_clean`, which succeeds while a further task may start. `what`: the program, as
+/// that workspace has set it up. It must adopt orphans.
+std::string task_folder_check(const program& what, const std::string& workspace, const std::vector<std::string>& volume_paths);
+
 /// Thread-safe.
 class task_batch final : public event_filter {
 public:
