@@ -144,12 +144,83 @@ struct record_store::state {
         return status;
     }
 
-    void publish();
-    covey::task<void> send(covey::peer_id to, replica_message message);
-    covey::task<void> tick();
-    void remember_seeds(const std::vector<covey::member>& members);
-    covey::task<void> create_store_if_first();
-    covey::task<record_result> ask_leader(leader_path path, const record_request& request);
+    void publish() {
+        record_replica::output output = replica.take_output();
+        for (auto& [ticket, result] : output.results) {
+            const auto found = waiters.extract(ticket);
+            found.mapped()->result = std::move(result);
+            found.mapped()->is_done.set();
+        }
+        if (database.last_error() != logged_error) {
+            logged_error = database.last_error();
+            std::fprintf(stderr, "peerd: cannot write to %s: %s\n", options.directory.c_str(), logged_error.c_str());
+        }
+        if (!replica.is_restored() && !std::exchange(is_origin_noted, true)) note_state_origin(options.directory);
+        const std::vector<covey::member> members = output.messages.empty() ? std::vector<covey::member>() : daemons();
+        const record_replica::leader_hint& leader = replica.leader();
+        const replica_header& header = replica.header();
+        if (header.store != 0 && !std::exchange(has_store, true)) unlink((options.directory + first_start_file).c_str());
+        const std::lock_guard lock(status_mutex);
+        status.store = header.store != 0 ? header.store : leader.store;
+        status.term = std::max(header.term, leader.term);
+        status.is_leader = replica.is_leader();
+        status.leader = status.is_leader ? self.load()->id() : leader.id != 0 ? leader_peer : covey::peer_id();
+        leader_id = leader.id;
+        status.voters = leader.id != 0 ? leader.voters : header.voters;
+        status.may_create = may_create && status.store == 0;
+        // A daemon that has just restarted is listed twice.
+        for (const replica_message& message : output.messages) {
+            for (const covey::member& m : members) {
+                if (daemon_id_of(m) != message.to || in_flight[m.id()] >= replica_sends_max) continue;
+                ++in_flight[m.id()];
+                sends->spawn(send(m.id(), message));
+            }
+        }
+    }
+
+    covey::task<void> send(covey::peer_id to, replica_message message) {
+        try {
+            co_await covey::remote(covey::on(to, {.deadline = 10s}), deliver_to_replica, covey::moved(message));
+        } catch (...) {
+            // The protocol tolerates lost messages.
+        }
+        const std::lock_guard lock(status_mutex);
+        if (--in_flight[to] == 0) in_flight.erase(to);
+    }
+
+    /// Keeps the voters' addresses, so that they find each other after a restart even if the daemon named by --join is gone.
+    void remember_seeds(const std::vector<covey::member>& members) {
+        const std::vector<daemon_id>& voters = replica.leader().voters;
+        std::vector<std::string> updated = seeds;
+        for (const covey::member& m : members) {
+            const daemon_id id = daemon_id_of(m);
+            const std::string address = to_string(m.address());
+            const bool is_other_voter = id != database.id() && std::count(voters.begin(), voters.end(), id) != 0;
+            if (is_other_voter && std::count(updated.begin(), updated.end(), address) == 0) updated.insert(updated.begin(), address);
+        }
+        updated.resize(std::min(updated.size(), remembered_seeds_max));
+        if (updated != seeds && database.save_seeds(updated)) seeds = std::move(updated);
+    }
+
+    covey::task<record_result> ask_leader(leader_path path, const record_request& request) {
+        record_result result;
+        if (!path.peer) co_return result;
+        try {
+            const covey::call_options there = covey::on(path.peer, {.deadline = 4s});
+            const std::uint64_t store = current_status().store;
+            if (path.relay == 0) {
+                result = co_await covey::remote(there, execute_records, request);
+            } else {
+                result = co_await covey::remote(there, relay_records, store, request);
+            }
+        } catch (const covey::error& e) {
+            if (!request.writes.empty() && !covey::has_not_run.contains(e.code())) result.status = record_status::unknown;
+        } catch (const std::exception& e) {
+            if (covey::as_remote_error(e) == nullptr) throw;
+            // It is shutting down, and has not accepted the request.
+        }
+        co_return result;
+    }
 
     const state_options options;
     const bool has_certificates;
@@ -179,120 +250,6 @@ struct record_store::state {
     leader_route route;
     std::map<covey::peer_id, unsigned> in_flight;
 };
-
-void record_store::state::publish() {
-    record_replica::output output = replica.take_output();
-    for (auto& [ticket, result] : output.results) {
-        const auto found = waiters.extract(ticket);
-        found.mapped()->result = std::move(result);
-        found.mapped()->is_done.set();
-    }
-    if (database.last_error() != logged_error) {
-        logged_error = database.last_error();
-        std::fprintf(stderr, "peerd: cannot write to %s: %s\n", options.directory.c_str(), logged_error.c_str());
-    }
-    if (!replica.is_restored() && !std::exchange(is_origin_noted, true)) note_state_origin(options.directory);
-    const std::vector<covey::member> members = output.messages.empty() ? std::vector<covey::member>() : daemons();
-    const record_replica::leader_hint& leader = replica.leader();
-    const replica_header& header = replica.header();
-    if (header.store != 0 && !std::exchange(has_store, true)) unlink((options.directory + first_start_file).c_str());
-    const std::lock_guard lock(status_mutex);
-    status.store = header.store != 0 ? header.store : leader.store;
-    status.term = std::max(header.term, leader.term);
-    status.is_leader = replica.is_leader();
-    status.leader = status.is_leader ? self.load()->id() : leader.id != 0 ? leader_peer : covey::peer_id();
-    leader_id = leader.id;
-    status.voters = leader.id != 0 ? leader.voters : header.voters;
-    status.may_create = may_create && status.store == 0;
-    // A daemon that has just restarted is listed twice.
-    for (const replica_message& message : output.messages) {
-        for (const covey::member& m : members) {
-            if (daemon_id_of(m) != message.to || in_flight[m.id()] >= replica_sends_max) continue;
-            ++in_flight[m.id()];
-            sends->spawn(send(m.id(), message));
-        }
-    }
-}
-
-covey::task<void> record_store::state::send(covey::peer_id to, replica_message message) {
-    try {
-        co_await covey::remote(covey::on(to, {.deadline = 10s}), deliver_to_replica, covey::moved(message));
-    } catch (...) {
-        // The protocol tolerates lost messages.
-    }
-    const std::lock_guard lock(status_mutex);
-    if (--in_flight[to] == 0) in_flight.erase(to);
-}
-
-/// Keeps the voters' addresses, so that they find each other after a restart even if the daemon named by --join is gone.
-void record_store::state::remember_seeds(const std::vector<covey::member>& members) {
-    const std::vector<daemon_id>& voters = replica.leader().voters;
-    std::vector<std::string> updated = seeds;
-    for (const covey::member& m : members) {
-        const daemon_id id = daemon_id_of(m);
-        const std::string address = to_string(m.address());
-        const bool is_other_voter = id != database.id() && std::count(voters.begin(), voters.end(), id) != 0;
-        if (is_other_voter && std::count(updated.begin(), updated.end(), address) == 0) updated.insert(updated.begin(), address);
-    }
-    updated.resize(std::min(updated.size(), remembered_seeds_max));
-    if (updated != seeds && database.save_seeds(updated)) seeds = std::move(updated);
-}
-
-covey::task<void> record_store::state::tick() {
-    std::vector<covey::member> members = daemons();
-    if (members.size() > 1) co_await create_store_if_first();
-    std::vector<daemon_id> ids(members.size());
-    std::transform(members.begin(), members.end(), ids.begin(), daemon_id_of);
-    std::set<daemon_id> workers;
-    for (const covey::member& m : members) {
-        if (m.label(worker_label)) workers.insert(daemon_id_of(m));
-    }
-    const auto advance = [&] {
-        replica.set_non_voters(std::move(workers));
-        replica.tick(steady_ms(), ids);
-        remember_seeds(members);
-    };
-    co_await step(advance);
-}
-
-/// Only a daemon without --join creates a store, and only after all daemons in sight have denied knowing one.
-covey::task<void> record_store::state::create_store_if_first() {
-    const auto one_at_a_time = co_await creation.lock();
-    if (!current_status().may_create) co_return;
-    for (const covey::member& m : daemons()) {
-        if (m.id() == self.load()->id()) continue;
-        try {
-            const store_status other = co_await covey::remote(covey::on(m.id(), {.deadline = 2s}), tell_store);
-            if (other.store != 0 || (other.may_create && daemon_id_of(m) < database.id())) co_return;
-        } catch (const std::exception&) {
-            co_return;
-        }
-    }
-    const auto create = [&] {
-        if (replica.header().store == 0 && replica.leader().store == 0) replica.create_store(random_id(), steady_ms());
-    };
-    co_await step(create);
-}
-
-covey::task<record_result> record_store::state::ask_leader(leader_path path, const record_request& request) {
-    record_result result;
-    if (!path.peer) co_return result;
-    try {
-        const covey::call_options there = covey::on(path.peer, {.deadline = 4s});
-        const std::uint64_t store = current_status().store;
-        if (path.relay == 0) {
-            result = co_await covey::remote(there, execute_records, request);
-        } else {
-            result = co_await covey::remote(there, relay_records, store, request);
-        }
-    } catch (const covey::error& e) {
-        if (!request.writes.empty() && !covey::has_not_run.contains(e.code())) result.status = record_status::unknown;
-    } catch (const std::exception& e) {
-        if (covey::as_remote_error(e) == nullptr) throw;
-        // It is shutting down, and has not accepted the request.
-    }
-    co_return result;
-}
 
 record_store::record_store(const state_options& options, covey::peer_config& config) : m_state(std::make_unique<state>(options, config)) {
     state& s = *m_state;
@@ -397,7 +354,43 @@ void record_store::require_daemon(const covey::context& ctx) const {
                       "with certificates, name each of them with `peerd up --trust-daemon NAME`");
 }
 
-covey::task<void> record_store::tick() { return m_state->tick(); }
+covey::task<void> record_store::tick() {
+    std::vector<covey::member> members = daemons();
+    if (members.size() > 1) co_await create_if_first();
+    std::vector<daemon_id> ids(members.size());
+    std::transform(members.begin(), members.end(), ids.begin(), daemon_id_of);
+    std::set<daemon_id> workers;
+    for (const covey::member& m : members) {
+        if (m.label(worker_label)) workers.insert(daemon_id_of(m));
+    }
+    const auto advance = [&] {
+        m_state->replica.set_non_voters(std::move(workers));
+        m_state->replica.tick(steady_ms(), ids);
+        m_state->remember_seeds(members);
+    };
+    co_await m_state->step(advance);
+}
+
+/// Only a daemon without --join creates a store, and only after all daemons in sight have denied knowing one.
+covey::task<void> record_store::create_if_first() {
+    const auto one_at_a_time = co_await m_state->creation.lock();
+    if (!status().may_create) co_return;
+    for (const covey::member& m : daemons()) {
+        if (m.id() == self().id()) continue;
+        try {
+            const store_status other = co_await covey::remote(covey::on(m.id(), {.deadline = 2s}), tell_store);
+            if (other.store != 0 || (other.may_create && daemon_id_of(m) < id())) co_return;
+        } catch (const std::exception&) {
+            co_return;
+        }
+    }
+    const auto create = [&] {
+        record_replica& replica = m_state->replica;
+        if (replica.header().store == 0 && replica.leader().store == 0) replica.create_store(random_id(), steady_ms());
+    };
+    co_await m_state->step(create);
+}
+
 std::chrono::milliseconds record_store::tick_interval() const { return timing_of(m_state->options).heartbeat / 3; }
 
 covey::task<void> record_store::close() {
@@ -424,8 +417,6 @@ covey::task<record_result> record_store::execute_here(record_request request) {
     co_await waiting->is_done.wait();
     co_return std::move(waiting->result);
 }
-
-covey::task<void> record_store::create_if_first() { return m_state->create_store_if_first(); }
 
 covey::task<record_result> record_store::execute(record_request request) {
     const replica_time give_up = steady_ms() + leader_timeout;
