@@ -154,7 +154,7 @@ void program_store::make_room(std::uint64_t bytes) {
         throw host_fault("no space for " + in_mib(bytes) + " in the program cache: jobs and apps use " + in_mib(in_use) + " of " +
                          in_mib(m_bytes_max) + " (peerd up --programs-mib)");
     }
-    std::sort(all.begin(), all.end(), [](const known& a, const known& b) { return a.used < b.used; });
+    std::ranges::sort(all, {}, &known::used);
     for (const known& oldest : all) {
         if (sum <= m_bytes_max) return;
         // Where it runs it goes on: its file is there until the last process that has it has ended.

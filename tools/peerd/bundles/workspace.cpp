@@ -17,6 +17,7 @@
 #include <ctime>
 #include <filesystem>
 #include <map>
+#include <ranges>
 #include <set>
 #include <stdexcept>
 #include <system_error>
@@ -234,8 +235,6 @@ void workspace::use_image(const held_folder& root, bool has_base, const std::vec
     if (has_base) m_directory = workspace_in_image + "/work";
 }
 
-workspace::~workspace() = default;
-
 void workspace::fill(program_store& store, const bundle_manifest& manifest) {
     const fs::path root = m_folder->path();
     for (const char* const each : {"bin", "lib"}) fs::create_directory(root / each);
@@ -303,9 +302,7 @@ void workspace::place_named_files(program_store& store, const bundle_manifest& m
         each.link.clear();
         copies.emplace(each.path, each);
     }
-    std::vector<bundle_manifest::file> files;
-    files.reserve(copies.size());
-    for (const auto& each : copies) files.push_back(each.second);
+    const auto files = std::ranges::to<std::vector>(std::views::values(copies));
     if (!files.empty()) std::ranges::copy(write_files(store, files, path() + "/work"), std::back_inserter(m_shipped));
 }
 

@@ -39,7 +39,6 @@ public:
     /// For the processes of `peerd run` on its own machine, which use the original files. `file` is the absolute path of the program, and
     /// `options.built` is the image, in which `script` appears at its own path. Blocks. Throws std::runtime_error.
     workspace(const std::string& file, bool is_in_image, const bundle_options& options, const std::string& script = {});
-    ~workspace();
     workspace(const workspace&) = delete;
     workspace& operator=(const workspace&) = delete;
 

@@ -55,14 +55,13 @@ std::string address_toward(const std::string& host_and_port) {
     }
     const std::unique_ptr<addrinfo, void (*)(addrinfo*)> found(first, freeaddrinfo);
     for (const addrinfo* a = first; a != nullptr; a = a->ai_next) {
-        const int fd = socket(a->ai_family, a->ai_socktype | SOCK_CLOEXEC, a->ai_protocol);
-        if (fd < 0) continue;
+        const covey::util::descriptor probe(socket(a->ai_family, a->ai_socktype | SOCK_CLOEXEC, a->ai_protocol));
         sockaddr_storage local{};
+        auto* const generic = reinterpret_cast<sockaddr*>(&local);
         socklen_t size = sizeof local;
-        const bool known = connect(fd, a->ai_addr, a->ai_addrlen) == 0 && getsockname(fd, reinterpret_cast<sockaddr*>(&local), &size) == 0;
-        close(fd);
+        const bool known = probe && connect(probe.get(), a->ai_addr, a->ai_addrlen) == 0 && getsockname(probe.get(), generic, &size) == 0;
         char text[NI_MAXHOST];
-        if (known && getnameinfo(reinterpret_cast<sockaddr*>(&local), size, text, sizeof text, nullptr, 0, NI_NUMERICHOST) == 0) {
+        if (known && getnameinfo(generic, size, text, sizeof text, nullptr, 0, NI_NUMERICHOST) == 0) {
             return local.ss_family == AF_INET6 ? "[" + std::string(text) + "]:0" : std::string(text) + ":0";
         }
     }

@@ -12,14 +12,9 @@ void print_json(const nlohmann::json& what, int indent) {
 
 std::string time_text(std::chrono::nanoseconds t) {
     const auto ns = static_cast<double>(t.count());
+    const auto [ns_per_unit, unit] = ns < 1e6 ? std::pair(1e3, "us") : ns < 1e9 ? std::pair(1e6, "ms") : std::pair(1e9, "s");
     char text[32];
-    if (ns < 1e6) {
-        std::snprintf(text, sizeof text, "%.1f us", ns / 1e3);
-    } else if (ns < 1e9) {
-        std::snprintf(text, sizeof text, "%.1f ms", ns / 1e6);
-    } else {
-        std::snprintf(text, sizeof text, "%.1f s", ns / 1e9);
-    }
+    std::snprintf(text, sizeof text, "%.1f %s", ns / ns_per_unit, unit);
     return text;
 }
 

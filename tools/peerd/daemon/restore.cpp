@@ -2,6 +2,7 @@
 
 #include <peerd/access/accounts.hpp>
 #include <peerd/apps/stored_formats.hpp>
+#include <peerd/bundles/named_files.hpp>
 #include <peerd/common/failure.hpp>
 #include <peerd/common/text.hpp>
 #include <peerd/jobs/cost.hpp>
@@ -26,17 +27,12 @@ constexpr const char* restored_reason = "restored from a backup; `peerd rerun` r
 
 record_map records_below(const record_map& records, std::string_view prefix) {
     record_map found;
-    for (const auto& each : records) {
-        if (each.first.starts_with(prefix)) found.insert(each);
-    }
+    copy_records(records, std::string(prefix), found);
     return found;
 }
 
 void warn_of_restored(const char* what, const std::vector<std::string>& names, std::size_t max_named = 100) {
-    std::string list;
-    for (std::size_t i = 0; i < std::min(names.size(), max_named); ++i) list.append(i == 0 ? "" : ", ").append(printable(names[i]));
-    if (names.size() > max_named) list += " and " + std::to_string(names.size() - max_named) + " more";
-    if (!names.empty()) std::fprintf(stderr, "peerd: warning: %s: %s\n", what, list.c_str());
+    if (!names.empty()) std::fprintf(stderr, "peerd: warning: %s: %s\n", what, list_of_names(names, max_named).c_str());
 }
 
 bool has_access(const record& of_account) try { return !decode_account(of_account.value).is_removed(); } catch (const std::runtime_error&) {

@@ -12,6 +12,7 @@
 #include <chrono>
 #include <map>
 #include <mutex>
+#include <ranges>
 #include <stdexcept>
 
 namespace peerd {
@@ -71,10 +72,7 @@ std::vector<launcher_demand> exchange_demand(covey::context& ctx, std::vector<co
     here.forget_old(now);
     here.types = std::move(types);
     here.types_expire = now + demand_exchange::types_lifetime;
-    std::vector<launcher_demand> all;
-    all.reserve(here.reports.size());
-    for (const auto& [job, report] : here.reports) all.push_back(report.first);
-    return all;
+    return std::ranges::to<std::vector>(here.reports | std::views::values | std::views::keys);
 }
 
 std::vector<covey::node_type> report_demand(covey::context& ctx, launcher_demand report) {

@@ -46,19 +46,6 @@ job_host& host_for(const covey::context& ctx) {
 
 job_host& host_for_submitter(const covey::context& ctx) { return caller_of(ctx).is_user ? host() : host_for(ctx); }
 
-/// Ends the job when nobody hears of it any more.
-class hearer {
-public:
-    hearer(job_host& at, std::shared_ptr<hosted_job> of) : m_host(at), m_job(std::move(of)) {}
-    hearer(const hearer&) = delete;
-    hearer& operator=(const hearer&) = delete;
-    ~hearer() { m_host.end(*m_job, false, false); }
-
-private:
-    job_host& m_host;
-    std::shared_ptr<hosted_job> m_job;
-};
-
 }  // namespace
 
 void require_deploy_role(const covey::context& ctx) { host_for(ctx); }
@@ -69,11 +56,7 @@ caller require_submitter(const covey::context& ctx) {
 }
 
 covey::task<void> keep_pieces(program_store::arrival& arriving, covey::stream<std::string>& pieces) {
-    for (;;) {
-        const std::optional<std::string> piece = co_await pieces.next();
-        if (!piece) break;
-        arriving.add(*piece);
-    }
+    while (const std::optional<std::string> piece = co_await pieces.next()) arriving.add(*piece);
     const auto keep = [&] { arriving.keep(); };
     co_await covey::blocking(keep);
 }
@@ -125,7 +108,8 @@ covey::stream<happening> run_peers(covey::context& ctx, job_order order) {
     launch = {};
     if (ctx.stop_token().stop_requested()) throw covey::stopped{};
     here.start(job);
-    const hearer until_then(here, job);
+    // The job ends when nobody reads this stream any more.
+    const std::shared_ptr<void> end_guard(nullptr, [&here, job](void*) { here.end(*job, false, false); });
     // Whoever looks after this machine can read who ran what on it.
     const job_part what = job->describe();
     audit(who, "run", what.job, what.program);

@@ -34,31 +34,27 @@ struct drain_state {
     std::chrono::steady_clock::time_point jobs_end = std::chrono::steady_clock::time_point::max();
 };
 
-drain_state& drain_here() {
-    static drain_state state;
-    return state;
-}
+drain_state own_drain;
 
 /// Counts a request until its caller has the answer, or has gone. The first request starts the drain.
 class drain_request {
 public:
     explicit drain_request(unsigned timeout_s) {
-        drain_state& state = drain_here();
-        const std::lock_guard lock(state.mutex);
-        ++state.requests;
-        if (timeout_s != 0) state.jobs_end = std::min(state.jobs_end, std::chrono::steady_clock::now() + std::chrono::seconds(timeout_s));
-        if (std::exchange(state.is_requested, true)) return;
-        if (timeout_s != 0) state.timeout_s = std::min(timeout_s, max_drain_timeout_s);
-        state.is_by_command = true;
+        const std::lock_guard lock(own_drain.mutex);
+        ++own_drain.requests;
+        if (timeout_s != 0)
+            own_drain.jobs_end = std::min(own_drain.jobs_end, std::chrono::steady_clock::now() + std::chrono::seconds(timeout_s));
+        if (std::exchange(own_drain.is_requested, true)) return;
+        if (timeout_s != 0) own_drain.timeout_s = std::min(timeout_s, max_drain_timeout_s);
+        own_drain.is_by_command = true;
         kill(getpid(), SIGTERM);
     }
     drain_request(const drain_request&) = delete;
     drain_request& operator=(const drain_request&) = delete;
     ~drain_request() {
-        drain_state& state = drain_here();
-        const std::lock_guard lock(state.mutex);
-        --state.requests;
-        state.answered.notify_all();
+        const std::lock_guard lock(own_drain.mutex);
+        --own_drain.requests;
+        own_drain.answered.notify_all();
     }
 };
 
@@ -66,65 +62,63 @@ public:
 
 void intend_drain(covey::context& ctx, bool intends) {
     require_deploy_role(ctx);
-    drain_here().intended_until = std::chrono::steady_clock::now() + std::chrono::seconds(intends ? 30 : 0);
+    own_drain.intended_until = std::chrono::steady_clock::now() + std::chrono::seconds(intends ? 30 : 0);
 }
 
-bool is_drain_intended() { return std::chrono::steady_clock::now() < drain_here().intended_until.load(); }
+bool is_drain_intended() { return std::chrono::steady_clock::now() < own_drain.intended_until.load(); }
 
 covey::stream<std::uint64_t> drain_daemon(covey::context& ctx, std::uint32_t timeout_s) {
     require_deploy_role(ctx);
     audit(caller_of(ctx), "drain", {});
     const drain_request request(timeout_s);
-    co_await drain_here().ended.wait();
-    co_yield std::uint64_t{drain_here().killed.load()};
+    co_await own_drain.ended.wait();
+    co_yield std::uint64_t{own_drain.killed.load()};
     covey::event never_set;
     co_await never_set.wait();
 }
 
 void begin_drain() {
-    drain_state& state = drain_here();
     {
-        const std::lock_guard lock(state.mutex);
-        state.is_requested = true;
+        const std::lock_guard lock(own_drain.mutex);
+        own_drain.is_requested = true;
     }
     for (const std::shared_ptr<job_scaling>& job : job_scaling::hosted()) job->set_drain_limit(worker_drain_limit());
-    state.has_begun = true;
+    own_drain.has_begun = true;
 }
 
 void end_drain() {
-    drain_state& state = drain_here();
-    state.ended.set();
-    std::unique_lock lock(state.mutex);
-    state.answered.wait_for(lock, std::chrono::seconds(10), [&state] { return state.requests == 0; });
+    own_drain.ended.set();
+    std::unique_lock lock(own_drain.mutex);
+    own_drain.answered.wait_for(lock, std::chrono::seconds(10), [] { return own_drain.requests == 0; });
 }
 
 std::chrono::milliseconds worker_grace(std::chrono::milliseconds usual) {
-    return drain_here().has_begun ? std::chrono::seconds(drain_here().timeout_s.load()) : usual;
+    return own_drain.has_begun ? std::chrono::seconds(own_drain.timeout_s.load()) : usual;
 }
 
 bool may_finish_jobs() {
     sigset_t pending;
     sigpending(&pending);
-    const std::lock_guard lock(drain_here().mutex);
-    return drain_here().is_by_command && std::chrono::steady_clock::now() < drain_here().jobs_end && sigismember(&pending, SIGTERM) == 0 &&
+    const std::lock_guard lock(own_drain.mutex);
+    return own_drain.is_by_command && std::chrono::steady_clock::now() < own_drain.jobs_end && sigismember(&pending, SIGTERM) == 0 &&
            sigismember(&pending, SIGINT) == 0;
 }
 
 bool is_drain_requested() {
-    const std::lock_guard lock(drain_here().mutex);
-    return drain_here().is_requested;
+    const std::lock_guard lock(own_drain.mutex);
+    return own_drain.is_requested;
 }
 
 std::chrono::milliseconds worker_drain_limit() {
-    const std::chrono::milliseconds timeout = std::chrono::seconds(drain_here().timeout_s.load());
+    const std::chrono::milliseconds timeout = std::chrono::seconds(own_drain.timeout_s.load());
     return timeout - std::min<std::chrono::milliseconds>(timeout / 8, std::chrono::seconds(3));
 }
 
 void count_killed(std::size_t processes) {
-    if (drain_here().has_begun) drain_here().killed += processes;
+    if (own_drain.has_begun) own_drain.killed += processes;
 }
 
-void set_drain_timeout(unsigned seconds) { drain_here().timeout_s = seconds; }
+void set_drain_timeout(unsigned seconds) { own_drain.timeout_s = seconds; }
 
 }  // namespace peerd
 

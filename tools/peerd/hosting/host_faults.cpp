@@ -46,7 +46,7 @@ std::string find_disk_fault(const std::string& directory, bool writes) {
 
 bool is_host_fault(int error) noexcept {
     constexpr std::array errors{ENOSPC, EDQUOT, EROFS, EIO, EMFILE, ENFILE, ENOMEM, EAGAIN};
-    return std::find(errors.begin(), errors.end(), error) != errors.end();
+    return std::ranges::contains(errors, error);
 }
 
 bool is_host_fault(const std::exception& failure) noexcept {

@@ -28,13 +28,6 @@ namespace {
 
 enum class process_motion : std::uint8_t { gone, stopped, moving };
 
-/// Returns the fields of a file "stat" from the state on, or an empty text.
-std::string stat_fields_in(const std::string& folder) {
-    const std::string text = covey::util::read_kernel_file(folder + "/stat");
-    const std::size_t name_end = text.rfind(") ");
-    return name_end == std::string::npos ? "" : text.substr(name_end + 2);
-}
-
 std::string folder_of_process(pid_t pid) { return "/proc/" + std::to_string(pid); }
 
 /// `stopped_states`: those of a thread that count as stopped.
@@ -43,24 +36,24 @@ process_motion motion_of(pid_t pid, std::string_view stopped_states = "Tt") {
     process_motion found = process_motion::gone;
     for_each_numbered(threads.c_str(), [&](int, const char* name, int) {
         if (found == process_motion::moving) return;
-        const std::string fields = stat_fields_in(threads + name);
-        if (fields.empty() || fields[0] == 'Z' || fields[0] == 'X') return;
-        found = stopped_states.find(fields[0]) != std::string_view::npos ? process_motion::stopped : process_motion::moving;
+        const char state = facts_in(threads + name).state;
+        if (state == 'Z' || state == 'X') return;
+        found = stopped_states.find(state) != std::string_view::npos ? process_motion::stopped : process_motion::moving;
     });
     return found;
 }
 
-pid_t parent_of_process(pid_t pid) {
-    const std::string fields = stat_fields_in(folder_of_process(pid));
-    return fields.empty() ? 0 : static_cast<pid_t>(std::strtol(fields.c_str() + 1, nullptr, 10));
+std::string status_of_thread(pid_t thread) { return covey::util::read_kernel_file(folder_of_process(thread) + "/status"); }
+
+std::uint64_t status_number(const std::string& status, const std::string& name, int base) {
+    const std::size_t at = status.find("\n" + name + ":");
+    return at == std::string::npos ? 0 : std::strtoull(status.c_str() + at + name.size() + 2, nullptr, base);
 }
 
 /// SIGCONT discards the requests to stop that wait in a stopped process, so this leaves or repeats them.
 void continue_process(pid_t pid) {
-    constexpr std::string_view label = "\nShdPnd:";
-    const std::string status = covey::util::read_kernel_file(folder_of_process(pid) + "/status");
-    const std::size_t at = status.find(label);
-    const std::uint64_t pending = at == std::string::npos ? 0 : std::strtoull(status.c_str() + at + label.size(), nullptr, 16);
+    const std::string status = status_of_thread(pid);
+    const std::uint64_t pending = status_number(status, "ShdPnd", 16);
     const auto is_pending = [pending](int number) { return (pending >> (number - 1) & 1) != 0; };
     if (is_pending(SIGSTOP) && status.find("\nState:\tT") != std::string::npos) return;
     kill(pid, SIGCONT);
@@ -68,13 +61,6 @@ void continue_process(pid_t pid) {
 }
 
 bool is_frozen_cgroup(const std::string& folder) { return covey::util::read_counter(folder + "/cgroup.events", "frozen").value_or(0) != 0; }
-
-std::string status_of_thread(pid_t thread) { return covey::util::read_kernel_file("/proc/" + std::to_string(thread) + "/status"); }
-
-std::uint64_t status_number(const std::string& status, const std::string& name, int base) {
-    const std::size_t at = status.find("\n" + name + ":");
-    return at == std::string::npos ? 0 : std::strtoull(status.c_str() + at + name.size() + 2, nullptr, base);
-}
 
 bool has_thread_ended(const std::string& status) {
     return status.empty() || status.find("\nState:\tZ") != std::string::npos || status.find("\nState:\tX") != std::string::npos;
@@ -204,7 +190,7 @@ void job_freezer::stop_processes() {
         check_time();
         const std::size_t first = m_held.size();
         for (const pid_t each : left) {
-            if (std::ranges::count(left, parent_of_process(each)) != 0) continue;
+            if (std::ranges::count(left, facts_of(each).parent) != 0) continue;
             const bool needs_signal = motion_of(each, "T") == process_motion::moving && !hold_threads(each);
             const held_process& held = m_held.emplace_back(held_process{each, needs_signal});
             if (held.is_signalled && kill(each, SIGSTOP) != 0 && errno != ESRCH)

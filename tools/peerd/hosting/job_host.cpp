@@ -317,12 +317,7 @@ void job_host::apply_state(hosted_job& job) {
     job.m_processes->set_suspended(state == job_state::suspended);
 }
 
-void job_host::say_stopped(hosted_job& job, const std::string& by) {
-    happening h;
-    h.kind = happening::what::stopped;
-    h.text = by;
-    job.add(std::move(h));
-}
+void job_host::say_stopped(hosted_job& job, const std::string& by) { job.add({happening::what::stopped, 0, 0, by}); }
 
 void job_host::run() {
     for (;;) {

@@ -15,18 +15,11 @@ namespace {
 using covey::detail::scaling_file;
 
 struct hosted_scaling {
-    struct entry {
-        std::string main_of;  ///< empty: only workers run here
-        std::weak_ptr<job_scaling> file;
-    };
-    std::mutex mutex;
-    std::vector<entry> all;
+    std::string main_of;  ///< empty: only workers run here
+    std::weak_ptr<job_scaling> file;
 };
-
-hosted_scaling& hosted_scaling_files() {
-    static hosted_scaling files;
-    return files;
-}
+std::mutex hosted_scalings_mutex;
+std::vector<hosted_scaling> hosted_scalings;
 
 }  // namespace
 
@@ -53,10 +46,9 @@ void job_scaling::set_drain_limit(std::chrono::milliseconds limit) {
 
 std::shared_ptr<job_scaling> job_scaling::connect(program& processes, const std::string& job, bool has_main) {
     auto file = std::make_shared<job_scaling>();
-    hosted_scaling& files = hosted_scaling_files();
-    const std::lock_guard lock(files.mutex);
-    std::erase_if(files.all, [](const hosted_scaling::entry& each) { return each.file.expired(); });
-    files.all.push_back({has_main ? job : "", file});
+    const std::lock_guard lock(hosted_scalings_mutex);
+    std::erase_if(hosted_scalings, [](const hosted_scaling& each) { return each.file.expired(); });
+    hosted_scalings.push_back({has_main ? job : "", file});
     processes.environment.push_back(file->variable());
     processes.named_fds.push_back(file->m_file.get());
     // For a signal that reaches the worker before the daemon.
@@ -67,17 +59,16 @@ std::shared_ptr<job_scaling> job_scaling::connect(program& processes, const std:
 }
 
 std::shared_ptr<job_scaling> job_scaling::of_main(const std::string& job) {
-    hosted_scaling& files = hosted_scaling_files();
-    const std::lock_guard lock(files.mutex);
-    const auto at = std::find_if(files.all.rbegin(), files.all.rend(), [&job](const auto& each) { return each.main_of == job; });
-    return at != files.all.rend() ? at->file.lock() : nullptr;
+    const std::lock_guard lock(hosted_scalings_mutex);
+    const auto at =
+        std::find_if(hosted_scalings.rbegin(), hosted_scalings.rend(), [&job](const auto& each) { return each.main_of == job; });
+    return at != hosted_scalings.rend() ? at->file.lock() : nullptr;
 }
 
 std::vector<std::shared_ptr<job_scaling>> job_scaling::hosted() {
-    hosted_scaling& files = hosted_scaling_files();
-    const std::lock_guard lock(files.mutex);
+    const std::lock_guard lock(hosted_scalings_mutex);
     std::vector<std::shared_ptr<job_scaling>> alive;
-    for (const hosted_scaling::entry& each : files.all) {
+    for (const hosted_scaling& each : hosted_scalings) {
         if (std::shared_ptr<job_scaling> file = each.file.lock()) alive.push_back(std::move(file));
     }
     return alive;

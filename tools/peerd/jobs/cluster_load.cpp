@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <cmath>
 #include <functional>
+#include <ranges>
 #include <tuple>
 
 namespace peerd {
@@ -79,11 +80,6 @@ bool serve_requests(std::vector<resource_request>& requests, resource_amounts fr
     return has_served;
 }
 
-bool need_same_resource(const resource_amounts& a, const resource_amounts& b) {
-    return (a.cpus > 0 && b.cpus > 0) || (a.gpus > 0 && b.gpus > 0) || (a.memory_mib > 0 && b.memory_mib > 0) ||
-           std::any_of(a.custom.begin(), a.custom.end(), [&b](const auto& need) { return b.custom.contains(need.first); });
-}
-
 std::vector<resource_request> requests_of(const covey::job_demand& demand) {
     using weight = std::tuple<double, std::size_t, double, double>;
     std::multimap<weight, resource_request, std::greater<>> by_weight;
@@ -94,10 +90,7 @@ std::vector<resource_request> requests_of(const covey::job_demand& demand) {
         const weight heaviness{needs.gpus, needs.custom.size() + waiting.labels.size(), needs.memory_mib, needs.cpus};
         by_weight.emplace(heaviness, std::move(request));
     }
-    std::vector<resource_request> requests;
-    requests.reserve(by_weight.size());
-    for (auto& [heaviness, request] : by_weight) requests.push_back(std::move(request));
-    return requests;
+    return std::ranges::to<std::vector>(std::views::values(by_weight));
 }
 
 }  // namespace peerd

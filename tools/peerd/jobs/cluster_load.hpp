@@ -5,6 +5,7 @@
 
 #include <covey/call/demand.hpp>
 
+#include <algorithm>
 #include <cstdint>
 #include <map>
 #include <set>
@@ -86,7 +87,11 @@ std::uint64_t take_fitting(const request_shape& shape, std::uint64_t count, reso
 /// Removes from `requests` what one node serves, in their order. Returns false if that is nothing.
 bool serve_requests(std::vector<resource_request>& requests, resource_amounts free, const label_map& labels);
 /// Returns true if both need the same kind of resource.
-bool need_same_resource(const resource_amounts& a, const resource_amounts& b);
+template <class Amounts>
+bool need_same_resource(const Amounts& a, const Amounts& b) {
+    return (a.cpus > 0 && b.cpus > 0) || (a.gpus > 0 && b.gpus > 0) || (a.memory_mib > 0 && b.memory_mib > 0) ||
+           std::ranges::any_of(a.custom, [&b](const auto& need) { return b.custom.contains(need.first); });
+}
 
 /// Returns the most demanding requests first.
 std::vector<resource_request> requests_of(const covey::job_demand& demand);

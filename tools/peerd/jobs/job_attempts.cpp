@@ -67,12 +67,6 @@ std::string unstarted_peers(const job_attempt& each) {
 
 std::string own_log_line(const std::string& text) { return "peerd: " + covey::net::printable(text, attempt_reason_bytes_max) + "\n"; }
 
-std::string crash_line(const std::string& encoded) {
-    crash_report crash;
-    covey::wire::decode_into(covey::as_bytes_view(encoded), crash);
-    return own_log_line("this process was ended by " + describe_crash(crash));
-}
-
 }  // namespace
 
 job_order job_runner::order_of(const attempt& each) const {
@@ -157,7 +151,8 @@ void job_runner::write_to_log(attempt& each, happening& what) const {
     }
     if (what.kind != happening::what::ended && what.kind != happening::what::crashed && what.kind != happening::what::failed) return;
     log.end_lines(what.peer, now);
-    if (what.kind == happening::what::crashed && what.peer != 0) log.append({now, what.peer, true, crash_line(what.text)});
+    if (const auto crash = what.kind == happening::what::crashed && what.peer != 0 ? decode_crash(what.text) : std::nullopt)
+        log.append({now, what.peer, true, own_log_line("this process was ended by " + describe_crash(*crash))});
     if (what.kind == happening::what::failed) log.append({now, what.peer, true, own_log_line("cannot start: " + what.text)});
     if (each.policy.runs_ranks || each.batch) return;  // `save_log` ends the log of ranks
     const bool has_lacked_memory = what.kind == happening::what::ended && each.processes->has_main_lacked_memory();
@@ -180,15 +175,6 @@ void job_runner::append_own_line(attempt& each, const std::string& line) const t
     log.writer.append({wall_clock_ms(), each.assignment.share.first, true, own_log_line(line)});
 } catch (const std::exception&) {
     // The job does not depend on its log.
-}
-
-covey::task<void> job_runner::add_to_log(attempt& each, std::string line) {
-    const auto append = [&] { append_own_line(each, line); };
-    try {
-        co_await covey::blocking(append);
-    } catch (const std::exception&) {
-        // The daemon is closing.
-    }
 }
 
 /// Ends the log, makes it durable here and on another daemon, and then lets the outcome be reported.
@@ -227,12 +213,9 @@ covey::task<void> job_runner::prepare_batch(attempt& each, hosted_job& processes
         is_quiet = log_of(each).has_batch.exchange(true);
     };
     co_await covey::blocking(read);
-    std::vector<std::string> volumes;
-    volumes.reserve(spec.settings.volumes.size());
-    for (const auto& [path, name] : spec.settings.volumes) volumes.push_back(path);
     program& shell = processes.base_program();
     if (is_quiet) shell.environment.push_back(quiet_starter_variable + std::string("=1"));
-    batch->wrap(shell, task_folder_check(shell, folder, volumes));
+    batch->wrap(shell, task_folder_check(shell, folder, spec.settings));
     processes.set_filter(batch);
     const std::lock_guard lock(m_mutex);
     each.batch = std::move(batch);
@@ -411,9 +394,10 @@ covey::task<void> job_runner::run(std::shared_ptr<attempt> each) {
         each->time_limit_end = std::chrono::milliseconds::max();
     }
     if (each->companion) co_await finish_companion(*each);
-    if (!failure.empty() && !is_lost) {
-        std::string line = "cannot start: " + failure;
-        co_await add_to_log(*each, std::move(line));
+    try {
+        if (!failure.empty() && !is_lost) co_await covey::blocking([&] { append_own_line(*each, "cannot start: " + failure); });
+    } catch (const std::exception&) {
+        // The daemon is closing.
     }
     co_await save_log(*each);
     each->log.reset();

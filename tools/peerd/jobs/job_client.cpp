@@ -187,11 +187,8 @@ std::vector<job_record> list_submitted(observer& looking, bool with_ended) {
 }
 
 std::vector<covey::member> machines_of(observer& looking) {
-    std::vector<covey::member> all;
-    for (const covey::member& m : looking.view().members) {
-        if (!m.label(deploy_label)) continue;
-        all.push_back(m);
-    }
+    std::vector<covey::member> all = looking.view().members;
+    std::erase_if(all, [](const covey::member& m) { return !m.label(deploy_label); });
     std::sort(all.begin(), all.end(), [](const covey::member& a, const covey::member& b) { return a.name() < b.name(); });
     return all;
 }

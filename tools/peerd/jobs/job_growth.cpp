@@ -14,9 +14,8 @@ job_resources needs_of_share(const job_spec& spec, const job_share& share) {
 }
 
 void add_extra_share(job_record& job, job_share share, const job_resources& needs) {
-    const auto has_its_number = [&share](const job_share& other) { return other.first == share.first; };
     share.first = job.spec.peers;
-    while (std::any_of(job.shares.begin(), job.shares.end(), has_its_number)) ++share.first;
+    while (std::ranges::contains(job.shares, share.first, &job_share::first)) ++share.first;
     share.count = 1;
     job.spec.settings.progress.extra_workers[share.first] = needs;
     job.shares.push_back(std::move(share));
@@ -28,10 +27,8 @@ void add_extra_share(job_record& job, job_share share, const job_resources& need
 std::uint32_t peak_peers_of(const job_spec& spec) { return spec.settings.progress.peak_peers.value_or(spec.peers); }
 
 void forget_removed_shares(job_record& job) {
-    std::erase_if(job.spec.settings.progress.extra_workers, [&job](const auto& worker) {
-        return std::none_of(job.shares.begin(), job.shares.end(),
-                            [&worker](const job_share& share) { return share.first == worker.first; });
-    });
+    std::erase_if(job.spec.settings.progress.extra_workers,
+                  [&job](const auto& worker) { return !std::ranges::contains(job.shares, worker.first, &job_share::first); });
 }
 
 void note_failed_worker(job_record& job, const std::string& reason) {

@@ -93,36 +93,34 @@ std::vector<job_share> place_ranks(const std::vector<host_capacity>& hosts, cons
     return shares;
 }
 
-bool compete_for_resources(const job_resources& a, const job_resources& b) {
-    return (a.cpus != 0 && b.cpus != 0) || (a.gpus != 0 && b.gpus != 0) || (a.memory_mib != 0 && b.memory_mib != 0) ||
-           std::any_of(a.custom.begin(), a.custom.end(), [&](const auto& need) { return b.custom.contains(need.first); });
+/// `gpus` stands for those of `there`.
+bool covers(const job_resources& there, std::size_t gpus, const job_resources& needs) {
+    const auto has_resource = [&there](const auto& need) {
+        const auto found = there.custom.find(need.first);
+        return need.second <= (found == there.custom.end() ? 0 : found->second);
+    };
+    return needs.cpus <= there.cpus && needs.memory_mib <= there.memory_mib && needs.gpus <= gpus &&
+           std::ranges::all_of(needs.custom, has_resource);
 }
 
-bool has_size(const host_report& host, const job_resources& size) {
-    const auto has_resource = [&host](const auto& need) {
-        const auto found = host.capacity.custom.find(need.first);
-        return need.second <= (found == host.capacity.custom.end() ? 0 : found->second);
-    };
-    return size.cpus <= host.capacity.cpus && size.memory_mib <= host.capacity.memory_mib && size.gpus <= host.gpus.size() &&
-           std::ranges::all_of(size.custom, has_resource);
+/// Returns a waiting job that could run on this daemon and needs the same kind of resource as `spec`, or null.
+const job_record* job_ahead_on(const host_capacity& host, const job_spec& spec) {
+    const auto competes = [&spec](const job_record* other) { return need_same_resource(other->spec.needs, spec.needs); };
+    const auto found = std::find_if(host.kept_for.begin(), host.kept_for.end(), competes);
+    return found != host.kept_for.end() ? *found : nullptr;
 }
 
 }  // namespace
 
 bool host_capacity::fits(const job_spec& spec) const {
     const auto has_label = [this](const auto& label) {
-        if (const std::optional<job_resources> size = size_asked_by(label.first, label.second)) return has_size(*host, *size);
+        if (const std::optional<job_resources> size = size_asked_by(label.first, label.second))
+            return covers(host->capacity, host->gpus.size(), *size);
         const auto found = host->labels.find(label.first);
         return found != host->labels.end() && found->second == label.second;
     };
-    const auto has_resource = [this](const auto& need) {
-        const auto found = free.custom.find(need.first);
-        return need.second <= (found == free.custom.end() ? 0 : found->second);
-    };
     if (spec.settings.replica.home.value_or(host->daemon) != host->daemon) return false;
-    return allowed != 0 && spec.needs.cpus <= free.cpus && spec.needs.memory_mib <= free.memory_mib && spec.needs.gpus <= gpus.size() &&
-           std::all_of(spec.where.begin(), spec.where.end(), has_label) &&
-           std::all_of(spec.needs.custom.begin(), spec.needs.custom.end(), has_resource);
+    return allowed != 0 && covers(free, gpus.size(), spec.needs) && std::ranges::all_of(spec.where, has_label);
 }
 
 void host_capacity::take(const job_resources& needs) {
@@ -151,8 +149,7 @@ unsigned count_places(host_capacity host, const job_spec& spec, unsigned limit) 
 
 void reserve_shares(std::vector<host_capacity>& hosts, const job_record& job) {
     for (const job_share& share : job.shares) {
-        const auto is_before = [&share](const host_capacity& each) { return each.host->daemon < share.daemon; };
-        const auto found = std::partition_point(hosts.begin(), hosts.end(), is_before);
+        const auto found = std::ranges::lower_bound(hosts, share.daemon, {}, [](const host_capacity& each) { return each.host->daemon; });
         if (found == hosts.end() || found->host->daemon != share.daemon) continue;
         const job_resources needs = needs_of_share(job.spec, share);
         for (std::uint32_t i = 0; i < share.count; ++i) found->take(needs);
@@ -198,12 +195,6 @@ std::uint32_t count_peers(const std::vector<job_share>& shares) {
     std::uint32_t peers = 0;
     for (const job_share& each : shares) peers += each.count;
     return peers;
-}
-
-const job_record* job_ahead_on(const host_capacity& host, const job_spec& spec) {
-    const auto competes = [&spec](const job_record* other) { return compete_for_resources(other->spec.needs, spec.needs); };
-    const auto found = std::find_if(host.kept_for.begin(), host.kept_for.end(), competes);
-    return found != host.kept_for.end() ? *found : nullptr;
 }
 
 const job_record* keep_hosts_for(const job_record& job, std::vector<host_capacity>& hosts, const std::vector<host_capacity>& idle) {

@@ -37,8 +37,6 @@ std::string name_default_storage(const std::string& name, daemon_id daemon);
 std::vector<job_share> place_job(const std::vector<host_capacity>& hosts, const job_record& job);
 std::uint32_t count_peers(const std::vector<job_share>& shares);
 
-/// Returns a waiting job that could run on this daemon and needs the same kind of resource as `spec`, or null.
-const job_record* job_ahead_on(const host_capacity& host, const job_spec& spec);
 /// Notes a waiting job on the daemons on which it could run. Returns a job that is ahead of it on one of them, or null.
 /// `idle`: some of `hosts`, in the same order and without their jobs.
 const job_record* keep_hosts_for(const job_record& job, std::vector<host_capacity>& hosts, const std::vector<host_capacity>& idle);

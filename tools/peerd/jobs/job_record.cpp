@@ -12,6 +12,7 @@
 #include <array>
 #include <csignal>
 #include <stdexcept>
+#include <utility>
 
 namespace peerd {
 
@@ -47,15 +48,9 @@ void finish_stopped_job(job_record& job, std::int64_t wall_ms) {
 }
 
 const char* phase_name(job_phase phase) noexcept {
-    switch (phase) {
-        case job_phase::queued: return "queued";
-        case job_phase::running: return "running";
-        case job_phase::succeeded: return "succeeded";
-        case job_phase::failed: return "failed";
-        case job_phase::stopped: return "stopped";
-        case job_phase::suspended: return "suspended";
-    }
-    return "unknown";
+    constexpr std::array names{"queued", "running", "succeeded", "failed", "stopped", "suspended"};
+    static_assert(names.size() == std::to_underlying(job_phase::suspended) + 1);
+    return std::to_underlying(phase) < names.size() ? names[std::to_underlying(phase)] : "unknown";
 }
 
 std::string owner_of(const job_spec& spec) {

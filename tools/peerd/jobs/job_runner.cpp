@@ -69,7 +69,7 @@ std::shared_ptr<const host_loan> job_runner::lend(const job_order& order, bool r
     const std::size_t all = visible.size();
     for (const std::string& gpu : offered) {
         const auto has_it = [&gpu](const auto& each) {
-            return !each->is_over() && std::ranges::count(each->assignment.share.gpus, gpu) != 0;
+            return !each->is_over() && std::ranges::contains(each->assignment.share.gpus, gpu);
         };
         if (std::ranges::none_of(m_attempts, has_it)) {
             if (is_wanted(gpu)) loan->gpus.push_back(gpu);

@@ -101,7 +101,6 @@ private:
     covey::task<void> prepare_batch(attempt& each, hosted_job& processes, std::string folder);
     void write_to_log(attempt& each, happening& what) const;
     void append_own_line(attempt& each, const std::string& line) const;
-    covey::task<void> add_to_log(attempt& each, std::string line);
     covey::task<void> save_log(attempt& each);
 
     job_host& m_host;

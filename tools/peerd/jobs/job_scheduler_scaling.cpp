@@ -51,13 +51,6 @@ request_shape shape_of_job(const job_spec& spec) {
 std::uint32_t shapes_in_job(const job_spec& spec) { return spec.peers / std::max(ranks_per_host_of(spec), 1U); }
 /// @}
 
-/// Its tasks need not start together, so it asks as a job that grows does.
-job_need need_of_array(const job_record& array, std::uint32_t tasks) {
-    job_need need{array.spec.id, false, {{shape_of_job(array.spec), tasks}}};
-    need.max_nodes = tasks;
-    return need;
-}
-
 bool is_of_any_type(const host_report& daemon, const std::vector<covey::node_type>& types) {
     const auto label = daemon.labels.find(autoscaled_label);
     const auto is_its_type = [&label](const covey::node_type& type) { return type.name == label->second; };
@@ -239,7 +232,9 @@ std::vector<job_need> job_scheduler::needs_of(const std::vector<job_record>& job
         if (is_array(job->spec)) {
             const std::uint64_t allowed = quota_of(m_quotas, job->spec).room_for(job->spec.needs, {});
             const auto count = static_cast<std::uint32_t>(job->has_ended() ? 0 : std::min(startable_tasks(*job), allowed));
-            if (count != 0 && could_ever_run(job->spec, types, now)) needs.push_back(need_of_array(*job, count));
+            // Its tasks need not start together, so it asks as a job that grows does.
+            if (count != 0 && could_ever_run(job->spec, types, now))
+                needs.push_back({job->spec.id, false, {{shape_of_job(job->spec), count}}, count});
         } else if (job->phase == job_phase::running && may_grow(job->spec)) {
             if (!quota_of(m_quotas, job->spec).is_unlimited()) continue;  // an extra worker takes all that is free
             job_need need = need_of_running(*job, now);
@@ -318,8 +313,7 @@ void job_scheduler::add_extra_workers(std::vector<job_record>& jobs, time now) c
                 if (need.max_nodes == 0 || need.requests.empty()) break;
                 if (is_autoscaled_daemon(daemon.labels) != autoscaled || !takes_jobs(each, now) || load.free.cpus < 1) continue;
                 if (!may_use_storage(job, daemon.storage) || (!each.report.confines && !owner_in(job.spec.id).empty())) continue;
-                const auto is_there = [&daemon](const job_share& share) { return share.daemon == daemon.daemon; };
-                if (std::any_of(job.shares.begin(), job.shares.end(), is_there) || attempt_on(id, job) != nullptr || is_kept(load))
+                if (std::ranges::contains(job.shares, daemon.daemon, &job_share::daemon) || attempt_on(id, job) != nullptr || is_kept(load))
                     continue;
                 std::vector<std::string> gpus = unassigned_gpus(daemon, jobs);
                 for (const std::string& lent : each.report.lent.gpus) std::erase(gpus, lent);

@@ -48,15 +48,6 @@ timed_paths newest_entries(const std::filesystem::path& folder) {
     return entries;
 }
 
-/// Of a peer.
-struct kept_log_writer {
-    std::mutex one_at_a_time;
-    std::chrono::milliseconds next_pruning{};
-
-    void store(const std::filesystem::path& root, const std::filesystem::path& folder, std::uint64_t segment, const std::string& bytes,
-               std::size_t count);
-};
-
 void remove_oldest_kept_logs(const std::filesystem::path& root) {
     std::uintmax_t bytes = 0;
     std::size_t jobs = 0;
@@ -66,31 +57,37 @@ void remove_oldest_kept_logs(const std::filesystem::path& root) {
     }
 }
 
-void kept_log_writer::store(const std::filesystem::path& root, const std::filesystem::path& folder, std::uint64_t segment,
-                            const std::string& bytes, std::size_t count) {
-    const std::lock_guard lock(one_at_a_time);
-    if (steady_ms() >= next_pruning) {
-        remove_oldest_kept_logs(root);
-        next_pruning = steady_ms() + 10s;
+/// Of a peer.
+struct kept_log_writer {
+    std::mutex one_at_a_time;
+    std::chrono::milliseconds next_pruning{};
+
+    void store(const std::filesystem::path& root, const std::filesystem::path& folder, std::uint64_t segment, const std::string& bytes,
+               std::size_t count) {
+        const std::lock_guard lock(one_at_a_time);
+        if (steady_ms() >= next_pruning) {
+            remove_oldest_kept_logs(root);
+            next_pruning = steady_ms() + 10s;
+        }
+        if (!has_room_for_log(root, bytes.size())) throw_failure(failure_code::overloaded, "no space in " + root.string());
+        std::filesystem::create_directories(folder);
+        const std::filesystem::path arriving = root.string() + ".part";
+        std::ofstream file(arriving, std::ios::binary);
+        if (!(file << bytes).flush() || !covey::util::sync_path(arriving)) {
+            std::filesystem::remove(arriving);
+            throw std::runtime_error("cannot write " + arriving.string());
+        }
+        std::filesystem::rename(arriving, folder / std::to_string(segment));
+        for (const std::filesystem::path& each : {folder, folder.parent_path(), root, root.parent_path()}) {
+            if (!covey::util::sync_path(each)) throw std::runtime_error("cannot write to " + each.string());
+        }
+        // The log of an array is larger, and `count` is the number of its segments.
+        const std::size_t own = kept_first_segments + count;
+        trim_log(folder, std::max(kept_segments_max, own),
+                 count > kept_first_segments ? std::max(kept_job_bytes_max, std::uintmax_t{own} << 21) : kept_job_bytes_max,
+                 kept_first_segments);
     }
-    if (!has_room_for_log(root, bytes.size())) throw_failure(failure_code::overloaded, "no space in " + root.string());
-    std::filesystem::create_directories(folder);
-    const std::filesystem::path arriving = root.string() + ".part";
-    std::ofstream file(arriving, std::ios::binary);
-    if (!(file << bytes).flush() || !covey::util::sync_path(arriving)) {
-        std::filesystem::remove(arriving);
-        throw std::runtime_error("cannot write " + arriving.string());
-    }
-    std::filesystem::rename(arriving, folder / std::to_string(segment));
-    for (const std::filesystem::path& each : {folder, folder.parent_path(), root, root.parent_path()}) {
-        if (!covey::util::sync_path(each)) throw std::runtime_error("cannot write to " + each.string());
-    }
-    // The log of an array is larger, and `count` is the number of its segments.
-    const std::size_t own = kept_first_segments + count;
-    trim_log(folder, std::max(kept_segments_max, own),
-             count > kept_first_segments ? std::max(kept_job_bytes_max, std::uintmax_t{own} << 21) : kept_job_bytes_max,
-             kept_first_segments);
-}
+};
 
 /// Returns the two best. The order depends on the job, so that its copies stay together and those of all jobs spread.
 std::vector<covey::peer_id> keepers_of_log(const record_store& records, const std::string& id) {

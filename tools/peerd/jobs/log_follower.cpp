@@ -199,8 +199,7 @@ void log_follower::finish(const job_record& job) {
     std::map<std::string, std::string> absent = daemons_used_by(job);
     for (const auto& [daemon, from] : m_sources) {
         // A copy is made when a start ends, so it lacks one that was lost with its daemon.
-        const auto is_there = [id = daemon](const job_share& share) { return share.daemon == id; };
-        const bool has_last_start = std::any_of(job.shares.begin(), job.shares.end(), is_there);
+        const bool has_last_start = std::ranges::contains(job.shares, daemon, &job_share::daemon);
         const bool may_lack_start = has_last_start ? from.lines.token() != job.token : job.requeues != 0;
         auto name = absent.extract(std::to_string(daemon));
         if (name && !from.is_in_mesh && from.lines.token() != 0 && may_lack_start)

@@ -79,13 +79,13 @@ void stamp_task_folder(const std::string& workspace, const job_settings& setting
     }
 }
 
-std::string task_folder_check(const program& what, const std::string& workspace, const std::vector<std::string>& volume_paths) {
+std::string task_folder_check(const program& what, const std::string& workspace, const job_settings& settings) {
     const bool is_private = what.directory == workspace + "/work" || what.directory == launching::folder_in_image + std::string("/work");
     // An image's own working directory is in the layer that takes the writes, and may be large, as may the rest of that layer.
     if (what.image && what.image->has_base && (!is_private || (what.image->is_writable && what.other_user() == 0)))
         return "covey_is_clean() { false; }\n";
     std::string code = "covey_list_tree() {\n";
-    for (const std::string& each : volume_paths) code += "[ \"$1\" != " + shell_line({each}) + " ] || return 0\n";
+    for (const auto& [each, name] : settings.volumes) code += "[ \"$1\" != " + shell_line({each}) + " ] || return 0\n";
     code += R"(covey_listed="$covey_listed $1"
 [ -d "$1" ] && [ ! -L "$1" ] || return 0
 for covey_each in "$1"/* "$1"/.[!.]* "$1"/..?*; do [ ! -e "$covey_each" ] && [ ! -L "$covey_each" ] || covey_list_tree "$covey_each"; done
@@ -106,7 +106,7 @@ covey_list; covey_first_listed=$covey_listed
 covey_is_clean() { covey_list && [ "$covey_listed" = "$covey_first_listed" ])";
     if (!is_private) return code + "; }\n";
     code += " && covey_is_stamped .; }\ncovey_is_stamped() {\n";
-    for (const std::string& each : volume_paths) code += "[ \"$1\" != " + shell_line({"./" + each}) + " ] || return 0\n";
+    for (const auto& [each, name] : settings.volumes) code += "[ \"$1\" != " + shell_line({"./" + each}) + " ] || return 0\n";
     return code + R"([ ! -L "$1" ] || return 0
 if [ "$1" = . ] && [ -d ../done ]; then
 # Moving the outputs away has changed its time.

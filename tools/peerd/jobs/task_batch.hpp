@@ -23,7 +23,7 @@ void stamp_task_folder(const std::string& workspace, const job_settings& setting
 
 /// Returns shell code that defines the function `covey_is_clean`, which succeeds while a further task may start. `what`: the program, as
 /// that workspace has set it up. It must adopt orphans.
-std::string task_folder_check(const program& what, const std::string& workspace, const std::vector<std::string>& volume_paths);
+std::string task_folder_check(const program& what, const std::string& workspace, const job_settings& settings);
 
 /// Thread-safe.
 class task_batch final : public event_filter {

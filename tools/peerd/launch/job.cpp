@@ -7,6 +7,7 @@
 
 #include <covey/sched/concurrency.hpp>
 #include <covey/sched/machine.hpp>
+#include <covey/util/hex.hpp>
 #include <covey/util/text.hpp>
 
 #include <algorithm>
@@ -17,10 +18,10 @@
 #include <cstdio>
 #include <map>
 #include <optional>
+#include <random>
 #include <system_error>
 
 #include <poll.h>
-#include <sys/random.h>
 #include <sys/signalfd.h>
 #include <unistd.h>
 
@@ -31,12 +32,8 @@ namespace {
 using steady = std::chrono::steady_clock;
 
 std::string random_name() {
-    std::uint64_t bits = 0;
-    if (getrandom(&bits, sizeof bits, 0) != static_cast<ssize_t>(sizeof bits))
-        throw std::system_error(errno, std::generic_category(), "getrandom");
-    char text[24];
-    std::snprintf(text, sizeof text, "run-%016llx", static_cast<unsigned long long>(bits));
-    return text;
+    std::random_device random;
+    return "run-" + covey::util::to_hex(std::uniform_int_distribution<std::uint64_t>()(random));
 }
 
 /// A rank that writes to it directly has died of that, and would again.
@@ -224,15 +221,9 @@ private:
             output_of(event.peer).err.finish();
         }
         if (event.kind == what::started && event.peer == 0) m_main_pid = event.status;
-        if (event.kind == what::crashed && !is_local && m_processes) {
-            try {
-                crash_report crash;
-                covey::wire::decode_into(covey::as_bytes_view(event.text), crash);
-                m_processes->notify_main(crash);
-            } catch (const covey::error&) {
-                // The main peer learns of the loss from the mesh.
-            }
-        }
+        // Without a report, the main peer learns of the loss from the mesh.
+        if (const auto crash = event.kind == what::crashed && !is_local && m_processes ? decode_crash(event.text) : std::nullopt)
+            m_processes->notify_main(*crash);
         if (has_ranks() && is_unread_pipe(STDOUT_FILENO)) m_control.forbid_restarts();
         m_control.on_event(event, steady::now());
     }

@@ -74,13 +74,9 @@ void job_controller::on_failed_start(const happening& event, time now) {
 }
 
 void job_controller::on_crash(const happening& event) {
-    crash_report crash;
-    try {
-        covey::wire::decode_into(covey::as_bytes_view(event.text), crash);
-    } catch (const covey::error&) {
-        return;
-    }
-    if (m_phase > phase::running) return;
+    const std::optional<crash_report> decoded = decode_crash(event.text);
+    if (!decoded || m_phase > phase::running) return;
+    const crash_report& crash = *decoded;
     if (event.peer == 0) {
         if (!WIFSIGNALED(event.status)) return;
         const bool ran_call =

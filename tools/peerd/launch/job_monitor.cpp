@@ -16,25 +16,8 @@ namespace peerd {
 
 namespace {
 
-struct monitor_list {
-    std::mutex mutex;
-    std::vector<std::weak_ptr<job_monitor>> all;
-};
-
-monitor_list& hosted_monitors() {
-    static monitor_list list;
-    return list;
-}
-
-std::string crash_summary(const std::string& encoded) {
-    crash_report crash;
-    try {
-        covey::wire::decode_into(covey::as_bytes_view(encoded), crash);
-    } catch (const covey::error&) {
-        return "crashed";
-    }
-    return describe_crash(crash);
-}
+std::mutex hosted_monitors_mutex;
+std::vector<std::weak_ptr<job_monitor>> hosted_monitors;
 
 }  // namespace
 
@@ -69,10 +52,9 @@ std::shared_ptr<job_monitor> job_monitor::for_host(const std::string& job, const
                                                    const std::string& by) {
     auto monitor = std::make_shared<job_monitor>(job, argv.at(0), by);
     monitor->m_access = {setting_of(argv, environment, "COVEY_JOIN"), setting_of(argv, environment, "COVEY_CLUSTER"), key};
-    monitor_list& list = hosted_monitors();
-    const std::lock_guard lock(list.mutex);
-    std::erase_if(list.all, [](const auto& each) { return each.expired(); });
-    list.all.push_back(monitor);
+    const std::lock_guard lock(hosted_monitors_mutex);
+    std::erase_if(hosted_monitors, [](const auto& each) { return each.expired(); });
+    hosted_monitors.push_back(monitor);
     return monitor;
 }
 
@@ -84,10 +66,9 @@ std::shared_ptr<job_monitor> job_monitor::for_launcher(const std::string& cluste
 }
 
 std::vector<std::shared_ptr<job_monitor>> job_monitor::hosted() {
-    monitor_list& list = hosted_monitors();
-    const std::lock_guard lock(list.mutex);
+    const std::lock_guard lock(hosted_monitors_mutex);
     std::vector<std::shared_ptr<job_monitor>> all;
-    for (const auto& each : list.all) {
+    for (const auto& each : hosted_monitors) {
         if (auto monitor = each.lock()) all.push_back(std::move(monitor));
     }
     return all;
@@ -108,7 +89,8 @@ void job_monitor::record(const happening& what) {
     if (what.kind == report_kind::failed) {
         add_failure(what.peer, "could not start", what.text);
     } else if (what.kind == report_kind::crashed && !m_is_stopping) {
-        add_failure(what.peer, crash_summary(what.text), {});
+        const std::optional<crash_report> crash = decode_crash(what.text);
+        add_failure(what.peer, crash ? describe_crash(*crash) : "crashed", {});
     } else if (was_running && what.status != 0 && !m_is_stopping) {
         const std::string summary = describe_status(what.status);
         add_failure(what.peer, summary, what.text != summary ? what.text : std::string());

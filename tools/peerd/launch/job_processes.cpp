@@ -197,22 +197,17 @@ void job_processes::begin_ending() {
     m_may_start = false;
     m_was_asked_to_end = true;
     if (m_attached) end_attached(W_EXITCODE(0, SIGTERM), describe_status(W_EXITCODE(0, SIGTERM)));
+    for (process& each : m_processes) each.lifecycle.cancel_restart();
 }
 
 void job_processes::stop(clock::duration limit) {
     begin_ending();
-    for (process& each : m_processes) {
-        each.lifecycle.cancel_restart();
-        each.lifecycle.process().stop(limit);
-    }
+    for (const process& each : m_processes) each.lifecycle.process().stop(limit);
 }
 
 void job_processes::kill() {
     begin_ending();
-    for (process& each : m_processes) {
-        each.lifecycle.cancel_restart();
-        each.lifecycle.process().kill();
-    }
+    for (const process& each : m_processes) each.lifecycle.process().kill();
 }
 
 void job_processes::signal_programs(int number, bool only_main) const {

@@ -154,21 +154,6 @@ std::string raised_oom_score() {
 
 constexpr std::chrono::milliseconds linger{250};  // for a helper that is about to end by itself, such as tee
 
-struct process_facts {
-    std::string name;
-    char state = 'X';
-    pid_t parent = 0;
-};
-
-/// Returns an empty name for a process that is gone.
-process_facts facts_of(pid_t pid) {
-    std::string line;
-    std::getline(std::ifstream("/proc/" + std::to_string(pid) + "/stat"), line);
-    const std::size_t begin = line.find('('), end = line.rfind(") ");
-    if (begin == std::string::npos || end == std::string::npos || end + 4 > line.size()) return {};
-    return {line.substr(begin + 1, end - begin - 1), line[end + 2], static_cast<pid_t>(std::strtol(line.c_str() + end + 4, nullptr, 10))};
-}
-
 sigset_t stop_signals() {
     sigset_t all;
     sigemptyset(&all);

@@ -1,5 +1,7 @@
 #include <peerd/launch/process_table.hpp>
 
+#include <covey/util/cgroup.hpp>
+
 #include <algorithm>
 #include <array>
 #include <chrono>
@@ -34,15 +36,20 @@ std::uint64_t object_store_bytes(int pid) {
 
 }  // namespace
 
+process_facts facts_in(const std::string& folder) {
+    const std::string line = covey::util::read_kernel_file(folder + "/stat");
+    const std::size_t begin = line.find('('), end = line.rfind(") ");
+    if (begin == std::string::npos || end == std::string::npos || end + 4 > line.size()) return {};
+    return {line.substr(begin + 1, end - begin - 1), line[end + 2], static_cast<pid_t>(std::strtol(line.c_str() + end + 4, nullptr, 10))};
+}
+
 process_table::process_table() : m_measured_ns(std::chrono::nanoseconds(std::chrono::steady_clock::now().time_since_epoch()).count()) {
     const std::int64_t tick_ns = 1'000'000'000 / sysconf(_SC_CLK_TCK);
     const auto page_bytes = static_cast<std::uint64_t>(sysconf(_SC_PAGESIZE));
     for_each_numbered("/proc", [&](int directory, const char* name, int pid) {
-        const int file = openat(directory, (std::string(name) + "/stat").c_str(), O_RDONLY | O_CLOEXEC);
-        if (file < 0) return;
+        const covey::detail::descriptor file(openat(directory, (std::string(name) + "/stat").c_str(), O_RDONLY | O_CLOEXEC));
         std::array<char, 1024> text{};
-        const ssize_t size = read(file, text.data(), text.size() - 1);
-        close(file);
+        const ssize_t size = read(file.get(), text.data(), text.size() - 1);
         char* at = std::strrchr(text.data(), ')');  // the end of the name, which may contain anything
         if (size <= 0 || at == nullptr || std::strlen(at) < 4) return;
         at += 3;

@@ -8,6 +8,7 @@
 #include <array>
 #include <cstdlib>
 #include <map>
+#include <string>
 
 #include <dirent.h>
 #include <fcntl.h>
@@ -29,6 +30,16 @@ void for_each_numbered(const char* path, F f) {
         }
     }
 }
+
+struct process_facts {
+    std::string name;
+    char state = 'X';
+    pid_t parent = 0;
+};
+
+/// Reads the file "stat" of a process or thread. Returns an empty name for one that is gone.
+process_facts facts_in(const std::string& folder);
+inline process_facts facts_of(pid_t pid) { return facts_in("/proc/" + std::to_string(pid)); }
 
 /// The processes of this host at one moment.
 class process_table {

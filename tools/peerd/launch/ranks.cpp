@@ -45,9 +45,6 @@ std::string interface_with(const std::string& host) {
     return "";
 }
 
-/// A variable would outrank NCCL's own files.
-bool has_nccl_interface_setting() { return host_nccl_settings().contains("NCCL_SOCKET_IFNAME"); }
-
 template <class Address>
 bool bind_to(const descriptor& socket, const Address& address) {
     return bind(socket.get(), reinterpret_cast<const sockaddr*>(&address), sizeof address) == 0;
@@ -117,8 +114,9 @@ void name_network_interface(program& what, const std::string& own_host, bool als
     const std::string name = interface_with(without_brackets(own_host));
     if (name.empty() || (name == "lo" && !also_loopback)) return;
     what.defaults.push_back("GLOO_SOCKET_IFNAME=" + name);
-    // NCCL takes a name without "=" for a prefix, and what follows a colon for a port.
-    if (name.find(':') == std::string::npos && !has_nccl_interface_setting()) what.defaults.push_back("NCCL_SOCKET_IFNAME==" + name);
+    // NCCL takes a name without "=" for a prefix, and what follows a colon for a port. A variable would outrank NCCL's own files.
+    if (name.find(':') == std::string::npos && !host_nccl_settings().contains("NCCL_SOCKET_IFNAME"))
+        what.defaults.push_back("NCCL_SOCKET_IFNAME==" + name);
 }
 
 // The claim is a name among the abstract Unix sockets, which belong to a network namespace as ports do. Holding the port itself would

@@ -6,6 +6,12 @@
 
 namespace peerd {
 
+std::optional<crash_report> decode_crash(const std::string& text) try {
+    return covey::wire::decode<crash_report>(covey::as_bytes_view(text));
+} catch (const covey::error&) {
+    return std::nullopt;
+}
+
 void supervisor::start(program what) {
     m_restart_time.reset();
     auto [own_end, other_end] = make_message_pair();

@@ -14,6 +14,9 @@ namespace peerd {
 
 using covey::detail::crash_report;
 
+/// Reads the text of happening::what::crashed. Returns nothing if it is damaged.
+std::optional<crash_report> decode_crash(const std::string& text);
+
 /// The limit of `peerd run --max-restarts`. In a job_order's environment it also says that the launcher understands crash reports.
 inline constexpr const char* max_restarts_variable = "COVEY_MAX_RESTARTS";
 

@@ -33,15 +33,7 @@ std::uint64_t query_number(const sqlite::connection& database, const char* sql) 
 
 }  // namespace
 
-record_database::record_database(const std::string& path, daemon_id new_id, const char* vfs, std::uint64_t min_boot) {
-    try {
-        open(path, new_id, vfs, min_boot);
-    } catch (const std::runtime_error& e) {
-        throw std::runtime_error("cannot open " + path + ": " + e.what());
-    }
-}
-
-void record_database::open(const std::string& path, daemon_id new_id, const char* vfs, std::uint64_t min_boot) {
+record_database::record_database(const std::string& path, daemon_id new_id, const char* vfs, std::uint64_t min_boot) try {
     m_database = std::make_shared<sqlite::connection>(path, true, sql_error, vfs);
     const sqlite::connection& database = *m_database;
     database.execute("PRAGMA locking_mode = EXCLUSIVE; PRAGMA synchronous = FULL; PRAGMA cache_size = -512; PRAGMA temp_store = MEMORY");
@@ -61,6 +53,8 @@ void record_database::open(const std::string& path, daemon_id new_id, const char
     database.execute("COMMIT");
     m_id = query_number(database, "SELECT id FROM daemon");
     m_boot = query_number(database, "SELECT boot FROM daemon");
+} catch (const std::runtime_error& e) {
+    throw std::runtime_error("cannot open " + path + ": " + e.what());
 }
 
 replica_header record_database::load_header() {

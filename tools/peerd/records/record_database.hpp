@@ -38,7 +38,6 @@ public:
     const std::string& last_error() const noexcept { return m_error; }
 
 private:
-    void open(const std::string& path, daemon_id new_id, const char* vfs, std::uint64_t min_boot);
     template <class Write>
     bool transact(Write write);
 

@@ -90,12 +90,7 @@ std::uint64_t random_id() {
 
 replica_time steady_ms() { return std::chrono::duration_cast<replica_time>(std::chrono::steady_clock::now().time_since_epoch()); }
 
-daemon_id daemon_id_of(const covey::member& member) {
-    const std::string_view text = member.label(state_label).value_or("0");
-    daemon_id id = 0;
-    std::from_chars(text.data(), text.data() + text.size(), id, 16);
-    return id;
-}
+daemon_id daemon_id_of(const covey::member& member) { return covey::util::from_hex(member.label(state_label).value_or("0")).value_or(0); }
 
 struct record_store::state {
     struct waiter {

@@ -22,9 +22,8 @@ std::string identity_of_state(const std::string& directory) {
 }
 
 std::string noted_identity(const std::string& directory) {
-    std::ifstream file(directory + "/state.origin");
     std::string line;
-    std::getline(file, line);
+    std::getline(std::ifstream(directory + "/state.origin"), line);
     return line;
 }
 

@@ -18,13 +18,11 @@ std::string pairs_as_list(const Map& pairs, Text text_of) {
 }
 
 covey::task<std::optional<std::vector<covey::node_type>>> try_report_demand(covey::peer_id daemon, launcher_demand report) {
-    std::optional<std::vector<covey::node_type>> types;
     try {
-        types = co_await covey::remote(covey::on(daemon, {.deadline = std::chrono::seconds(5)}), report_demand, report);
+        co_return co_await covey::remote(covey::on(daemon, {.deadline = std::chrono::seconds(5)}), report_demand, report);
     } catch (const std::exception&) {
-        // It is gone or busy.
+        co_return std::nullopt;  // it is gone or busy
     }
-    co_return types;
 }
 
 }  // namespace

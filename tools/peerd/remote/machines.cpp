@@ -168,7 +168,6 @@ private:
     covey::task<void> bring(machine& to) {
         std::string name = peer_name(m_order.argv[0], 0);
         name.resize(name.rfind('-'));
-        std::string why;
         try {
             if (!m_bundle) std::rethrow_exception(m_bundle_error);
             const std::uint64_t bytes = co_await send_bundle(to.id, *m_bundle);
@@ -176,11 +175,9 @@ private:
             if (bytes == 0) co_return;
             std::fprintf(stderr, "peerd: sent %s (%.1f MiB) to %s\n", name.c_str(), static_cast<double>(bytes) / (1 << 20),
                          to.name.c_str());
-            co_return;
         } catch (const std::exception& e) {
-            why = words_of(e);
+            throw std::runtime_error(to.name + ": " + words_of(e));
         }
-        throw std::runtime_error(to.name + ": " + why);
     }
 
     covey::task<void> bring_with_retries(machine& to) {
@@ -216,9 +213,7 @@ private:
             if (on.is_added && m_is_ending) throw std::runtime_error("the job has ended");  // the request to end has found nothing there
             job_order order = order_for(on);
             covey::stream<happening> all = covey::remote_stream(covey::on(on.id), run_peers, covey::moved(order));
-            for (;;) {
-                std::optional<happening> next = co_await all.next();
-                if (!next) break;
+            while (std::optional<happening> next = co_await all.next()) {
                 if (next->kind != happening::what::stopped && (next->peer < on.first || next->peer - on.first >= on.count)) continue;
                 if (next->kind >= happening::what::listening) continue;  // no daemon sends those for workers
                 if (next->kind == happening::what::failed && on.is_added) {
@@ -233,13 +228,8 @@ private:
             why = words_of(e);
         }
         for (unsigned i = 0; i < on.count; ++i) {
-            if (has_ended[i]) continue;
-            happening lost;
-            lost.kind = happening::what::ended;
-            lost.peer = on.first + i;
-            lost.status = happening::lost_status;
-            lost.text = why;
-            co_await m_news.push(std::move(lost));
+            happening lost{happening::what::ended, on.first + i, happening::lost_status, why};
+            if (!has_ended[i]) co_await m_news.push(std::move(lost));
         }
         m_placement.note_end(on.id, was_idle);
     }

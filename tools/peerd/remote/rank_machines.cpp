@@ -74,9 +74,7 @@ private:
             if (m_is_ending) throw covey::stopped{};
             job_order order = order_for(index, m_files.hash);
             covey::stream<happening> all = covey::remote_stream(covey::on(on.id), run_peers, covey::moved(order));
-            for (;;) {
-                std::optional<happening> next = co_await all.next();
-                if (!next) break;
+            while (std::optional<happening> next = co_await all.next()) {
                 if (next->kind != happening::what::stopped && next->peer - on.first >= on.count) continue;
                 if (next->kind >= happening::what::started || next->kind == happening::what::added) continue;
                 if (next->kind == happening::what::ended) has_ended[next->peer - on.first] = true;
