@@ -11,8 +11,7 @@ namespace peerd {
 /// These are printed.
 namespace loss_kind {
 inline constexpr const char* failed_commit = "failed_commit";
-inline constexpr const char* unconfirmed = "unconfirmed";      ///< a daemon has not said whether its last commit has succeeded
-inline constexpr const char* dangling_link = "dangling_link";  ///< in a mounted folder, or in what was committed
+inline constexpr const char* unconfirmed = "unconfirmed";  ///< a daemon has not said whether its last commit has succeeded
 }  // namespace loss_kind
 
 /// Sent in calls.

@@ -64,8 +64,7 @@ covey::task<std::uint64_t> send_bundle(covey::peer_id to, const bundle& what) {
     for (const bundle::blob& each : what.blobs) {
         if (hashes.insert(each.hash).second) distinct.push_back(&each);
     }
-    covey::task<std::vector<const bundle::blob*>> asking = missing_blobs(to, std::move(distinct));
-    const std::vector<const bundle::blob*> missing = co_await std::move(asking);
+    const std::vector<const bundle::blob*> missing = co_await missing_blobs(to, std::move(distinct));
     std::uint64_t sent = 0;
     for (const bundle::blob* const blob : missing) {
         const bundle::blob& each = *blob;

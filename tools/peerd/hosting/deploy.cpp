@@ -57,14 +57,12 @@ caller require_submitter(const covey::context& ctx) {
 
 covey::task<void> keep_pieces(program_store::arrival& arriving, covey::stream<std::string>& pieces) {
     while (const std::optional<std::string> piece = co_await pieces.next()) arriving.add(*piece);
-    const auto keep = [&] { arriving.keep(); };
-    co_await covey::blocking(keep);
+    co_await covey::blocking([&] { arriving.keep(); });
 }
 
 covey::task<bool> has_program(covey::context& ctx, std::string hash) {
     job_host& here = host_for_submitter(ctx);
-    const auto look = [&] { return here.programs().find(hash).has_value(); };
-    co_return co_await covey::blocking(look);
+    co_return co_await covey::blocking([&] { return here.programs().find(hash).has_value(); });
 }
 
 covey::task<void> take_program(covey::context& ctx, std::string hash, std::uint64_t bytes, covey::stream<std::string> pieces) {
@@ -90,8 +88,7 @@ covey::stream<happening> run_peers(covey::context& ctx, job_order order) {
             launch.free_gpus = loan->visible_gpus;
             launch.resources.push_back(loan);
         }
-        const auto plan = [&] { job = std::make_shared<hosted_job>(std::move(order), launch); };
-        co_await covey::blocking(plan);
+        co_await covey::blocking([&] { job = std::make_shared<hosted_job>(std::move(order), launch); });
     } catch (const std::runtime_error& e) {
         failure.text = e.what();
     }

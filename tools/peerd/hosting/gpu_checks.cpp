@@ -111,8 +111,7 @@ std::vector<gpu_finding> check_gpu_image(const std::string& image) {
 
 covey::task<std::vector<gpu_finding>> tell_gpu_findings(covey::context& ctx) {
     require_deploy_role(ctx);
-    const auto check = [] { return check_gpu_host(); };
-    co_return co_await covey::blocking(check);
+    co_return co_await covey::blocking([] { return check_gpu_host(); });
 }
 
 }  // namespace peerd

@@ -85,7 +85,7 @@ void make_folder_read_only(program& what, const workspace& folder, const std::ve
         if (!each.starts_with('/')) made.kept_writable.push_back((shown + "/work/").append(each));
     }
     const bool can_mount = what.within != nullptr || launching::is_full_root();
-    const std::array<std::string, 4> sent{"/work", "/bin", "/lib", "/named"};
+    const std::array<std::string, 3> sent{"/work", "/bin", "/lib"};
     for (const std::string& each : sent) {
         if (covey::detail::images::type_of(folder.path() + each) != S_IFDIR) continue;
         made.read_only.push_back((each == "/work" ? shown : folder.path()) + each);

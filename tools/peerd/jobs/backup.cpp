@@ -14,10 +14,9 @@ namespace peerd {
 
 /// Returns all records as they were at one moment.
 covey::task<record_map> export_records(covey::context& ctx) {
-    const std::string everything;
     require_deploy_role(ctx);
     audit(caller_of(ctx), "backup", {});
-    co_return co_await state_service<record_store>().list(everything);
+    co_return co_await state_service<record_store>().list("");
 }
 
 backup_summary write_backup(observer& looking, const std::string& directory) {

@@ -244,12 +244,8 @@ covey::task<void> job_runner::launch(attempt& each) {
                              std::to_string(order.peers) + " peers of " + covey::net::printable(spec.argv[0], 200) + "\n";
     attach_client(spec, order, options);
     std::shared_ptr<hosted_job> processes;
-    const auto plan = [&] { processes = std::make_shared<hosted_job>(order, options); };
-    co_await covey::blocking(plan);
-    if (is_batch_id(spec.id)) {
-        std::string folder = options.folder->path();
-        co_await prepare_batch(each, *processes, std::move(folder));
-    }
+    co_await covey::blocking([&] { processes = std::make_shared<hosted_job>(order, options); });
+    if (is_batch_id(spec.id)) co_await prepare_batch(each, *processes, options.folder->path());
     const std::lock_guard lock(m_mutex);
     if (steady_ms() >= m_lease_end) expire();
     if (each.is_over()) co_return;

@@ -138,8 +138,7 @@ std::vector<std::string> files_of(const job_spec& spec) {
 job_files::job_files(record_store& records, program_store& store) : m_records(records), m_store(store) { store.pin(pinned_files(records)); }
 
 covey::task<void> job_files::fetch(std::vector<std::string> hashes) {
-    const auto drop_present = [&] { std::erase_if(hashes, [&](const std::string& hash) { return m_store.find(hash).has_value(); }); };
-    co_await covey::blocking(drop_present);
+    co_await covey::blocking([&] { std::erase_if(hashes, [&](const std::string& hash) { return m_store.find(hash).has_value(); }); });
     std::vector<covey::member> sources = m_records.daemons();
     std::erase_if(sources, [&](const covey::member& m) { return daemon_id_of(m) == m_records.id(); });
     std::partition(sources.begin(), sources.end(), [](const covey::member& m) { return m.state() == covey::member_state::alive; });
@@ -159,8 +158,7 @@ covey::task<void> job_files::replicate(std::vector<std::string> hashes) {
     co_await m_records.create_if_first();
     std::string failure;
     for (int attempt = 0; attempt < 3; ++attempt) {
-        record_request nothing;  // it waits for a leader, and so for the current voters
-        co_await m_records.execute(std::move(nothing));
+        co_await m_records.execute(record_request());  // it waits for a leader, and so for the current voters
         failure = co_await copy_to_majority(m_records, hashes);
         if (failure.empty()) co_return;
         co_await covey::schedule_after(500ms);
@@ -182,8 +180,7 @@ covey::task<void> job_files::keep() {
     co_await covey::blocking(look);
     for (const std::string& hash : missing) {
         try {
-            std::vector<std::string> one(1, hash);
-            co_await fetch(std::move(one));
+            co_await fetch(std::vector<std::string>(1, hash));
         } catch (const covey::error&) {
             // The daemons that have it may return.
         }

@@ -124,8 +124,7 @@ covey::task<std::optional<std::vector<job_assignment>>> job_leader::answer(host_
 
 covey::task<void> job_leader::with_scheduler(const visitor& use) {
     const auto alone = co_await m_scheduling.lock();
-    const auto call = [&] { use(*m_scheduler); };
-    if (lead()) co_await covey::blocking(call);
+    if (lead()) co_await covey::blocking([&] { use(*m_scheduler); });
 }
 
 covey::task<void> job_leader::close() {

@@ -118,8 +118,7 @@ covey::task<std::vector<std::string>> find_ancestors(record_store& records, std:
     constexpr std::size_t max_ancestors = 32;
     std::vector<std::string> all;
     if (given.empty()) co_return all;
-    const std::string key = active_jobs_prefix + given.back();
-    const record parent = co_await records.get(key);
+    const record parent = co_await records.get(active_jobs_prefix + given.back());
     if (parent.version == 0) co_return all;
     all = decode_job(parent.value).spec.settings.ancestors;
     if (all.size() >= max_ancestors) all.erase(all.begin());
@@ -176,8 +175,7 @@ covey::task<submission> job_service::submit(job_spec spec, bool resume) {
     made.job.submission = random_id();
     made.job.submitted_ms = wall_clock_ms();
     co_await m_files.replicate(files_of(spec));
-    covey::task<std::vector<std::string>> finding = find_ancestors(records(), spec.settings.ancestors);
-    spec.settings.ancestors = co_await std::move(finding);
+    spec.settings.ancestors = co_await find_ancestors(records(), spec.settings.ancestors);
     for (int attempt = 0; attempt < record_attempts_max; ++attempt) {
         stored_job found = co_await read_job(records(), spec.id);
         made.is_new = !found.job || found.job->submission == made.job.submission;
@@ -227,9 +225,7 @@ covey::task<std::optional<job_record>> job_service::stop(std::string id, std::st
         stored_job found = co_await read_job(records(), id);
         if (!found.job || found.job->has_ended()) co_return std::nullopt;
         found.job->stopped_by = by.empty() ? "an unnamed user" : by.substr(0, 200);
-        const std::string key = active_jobs_prefix + id;
-        const std::string value = encode_job(*found.job);
-        const bool is_written = co_await records().put(key, found.version, value);
+        const bool is_written = co_await records().put(active_jobs_prefix + id, found.version, encode_job(*found.job));
         m_on_change();
         if (is_written) co_return std::move(found.job);
     }
@@ -302,9 +298,7 @@ covey::task<bool> forget_job(covey::context& ctx, std::string id) {
     if (is_replica_id(id) || (found.job && !found.job->has_ended()))
         throw_failure(failure_code::conflict, "job " + who.shown(id) + " has not ended", "stop it first");
     if (found.job) {
-        record_changes removal;
-        removal[ended_jobs_prefix + id] = std::nullopt;
-        co_await overwrite_records(service.records(), removal);
+        co_await remove_record(service.records(), ended_jobs_prefix + id);
         audit(who, "job forget", id);
     }
     const auto remove_logs = [&] {
@@ -359,8 +353,7 @@ covey::task<log_page> follow_job_log(covey::context& ctx, std::string id, log_cu
     id = caller_of(ctx).own(id);
     check_job_id(id);
     state_service<job_agent>().runner.log_holds().advance(id, hold, from.segment);
-    const auto read = [&] { return read_job_log(directory, id, from, task); };
-    co_return co_await covey::blocking(read);
+    co_return co_await covey::blocking([&] { return read_job_log(directory, id, from, task); });
 }
 
 covey::task<void> hold_job_log(covey::context& ctx, std::string id, std::uint64_t hold) {
@@ -384,8 +377,7 @@ covey::task<void> set_quota(covey::context& ctx, std::string owner, quota limits
 
 covey::task<quota_table> list_quotas(covey::context& ctx) {
     const caller who = require_submitter(ctx);
-    const std::string prefix = quotas_prefix;
-    const record_map records = co_await state_service<record_store>().list(prefix);
+    const record_map records = co_await state_service<record_store>().list(quotas_prefix);
     quota_table quotas = decode_quotas(records);
     const std::string applied = quotas.contains(who.name) ? who.name : all_users;
     if (who.is_user) std::erase_if(quotas, [&applied](const auto& each) { return each.first != applied; });

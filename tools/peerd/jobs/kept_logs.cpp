@@ -162,8 +162,7 @@ covey::task<void> keep_log_segment(covey::context& ctx, std::string id, daemon_i
     const std::filesystem::path root = kept_log_directory(for_daemon<job_service>(ctx).options());
     kept_log_writer& writer = *peer_services().get<kept_log_writer>();
     check_job_id(id);
-    const auto store = [&] { writer.store(root, root / id / covey::util::to_hex(source), segment, bytes, count); };
-    co_await covey::blocking(store);
+    co_await covey::blocking([&] { writer.store(root, root / id / covey::util::to_hex(source), segment, bytes, count); });
 }
 
 covey::task<std::map<daemon_id, log_page>> tell_kept_logs(covey::context& ctx, std::string id, std::map<daemon_id, log_cursor> from) {

@@ -33,13 +33,10 @@ covey::task<std::vector<std::string>> confirm_restored(covey::context& ctx, std:
             line.append(std::exchange(separator, ", ")).append(user).append(access == share_access::write ? " for writing" : "");
         lines.push_back(line);
         if (names.empty() && !takes_all) continue;
-        const std::optional<std::string> value = each.second.value;
-        co_await records.put(key, 0, value);  // what has been set since stays
+        co_await records.put(key, 0, each.second.value);  // what has been set since stays
         const record now = co_await records.get(key);
         if (now.version == 0) throw_failure(failure_code::timed_out, "the record store did not confirm the change", "try again");
-        record_changes removal;
-        removal[each.first] = std::nullopt;
-        co_await overwrite_records(records, removal);
+        co_await remove_record(records, each.first);
         audit(who, "confirm", name);
     }
     co_return lines;

@@ -30,15 +30,15 @@ share_access access_in(const share_grants& grants, const std::string& user) {
     return best;
 }
 
-}  // namespace
-
-std::string share_key(shared_kind kind, const std::string& name) { return shares_prefix + word_for(kind) + "/" + name; }
-
 std::string encode_share(const share_grants& grants) {
     nlohmann::json all = nlohmann::json::object();
     for (const auto& [user, access] : grants) all[user] = access == share_access::write ? "write" : "read";
     return std::string(share_format) + all.dump();
 }
+
+}  // namespace
+
+std::string share_key(shared_kind kind, const std::string& name) { return shares_prefix + word_for(kind) + "/" + name; }
 
 share_grants decode_share(std::string_view value) {
     share_grants grants;
@@ -53,8 +53,7 @@ share_grants decode_share(std::string_view value) {
 
 covey::task<void> require_access(record_store& records, std::string user, shared_kind kind, std::string name, share_access wanted) {
     if (owner_in(name) == user) co_return;
-    const std::string key = share_key(kind, name);
-    const record stored = co_await records.get(key);
+    const record stored = co_await records.get(share_key(kind, name));
     const share_access granted = access_in(decode_share(stored.value), user);
     if (granted >= wanted) co_return;
     const caller who{user, true};
@@ -91,11 +90,7 @@ covey::task<bool> set_share(covey::context& ctx, shared_kind kind, std::string n
     name = who.own(name);
     if (user != all_users) check_user_name(user);
     const std::string key = share_key(kind, name), prefix = share_key(kind, with_owner(owner_in(name), ""));
-    if (access == share_access::none) {
-        record_changes of_backup;
-        of_backup[suspended_prefix + key] = std::nullopt;
-        co_await overwrite_records(records, of_backup);
-    }
+    if (access == share_access::none) co_await remove_record(records, suspended_prefix + key);  // that of a backup
     bool has_written = false;
     for (int attempt = 0; attempt < max_attempts; ++attempt) {
         record_map all = co_await records.list(prefix);

@@ -17,7 +17,6 @@ enum class share_access : std::uint8_t { none, read, write };
 using share_grants = std::map<std::string, share_access>;
 
 std::string share_key(shared_kind kind, const std::string& name);
-std::string encode_share(const share_grants& grants);
 /// A record that cannot be read grants nothing.
 share_grants decode_share(std::string_view value);
 

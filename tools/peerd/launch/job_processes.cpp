@@ -63,7 +63,7 @@ void job_processes::start_until(std::uint32_t count) {
                 add(happening::what::started, 0, m_plan->is_hosted ? 0 : main.introduce(describe_process(*m_plan, 0, {})));
                 continue;
             }
-            supervisor lifecycle(number, are_ranks || m_plan->is_main(number) ? 0 : m_plan->max_restarts.value_or(0));
+            supervisor lifecycle(number, are_ranks || m_plan->is_main(number) ? 0 : m_plan->max_restarts);
             start(lifecycle, number);
             m_processes.push_back({number, std::move(lifecycle)});
         }
@@ -159,7 +159,7 @@ void job_processes::on_exit(process& each, std::int64_t now_us) {
     if (each.lifecycle.has_given_up()) each.why_ended += gave_up_suffix;
     const bool was_ended_here = !is_own_end && WIFSIGNALED(status) && (WTERMSIG(status) == SIGKILL || WTERMSIG(status) == SIGTERM);
     if (crash && !m_plan->is_main(each.number)) notify_main(*crash);
-    if (crash && !was_ended_here && m_plan->max_restarts) {
+    if (crash && !was_ended_here) {
         covey::byte_buffer encoded;
         covey::wire::encode(encoded, *crash);
         add(happening::what::crashed, each.number, status, std::string(covey::as_text(encoded.view())));

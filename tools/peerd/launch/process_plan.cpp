@@ -17,6 +17,15 @@ namespace peerd {
 
 namespace {
 
+/// Returns the changes to this process's environment that keep a program out of the daemon's mesh. What describes the machine stays.
+std::vector<std::string> without_own_variables() {
+    constexpr std::string_view about_the_machine[] = {"COVEY_GPUS", "COVEY_LABELS", "COVEY_MEMORY_MIB", "COVEY_RDMA_DEVICE",
+                                                      "COVEY_THREADS"};
+    std::vector<std::string> changes = launching::variables_named("COVEY_");
+    for (const std::string_view kept : about_the_machine) std::erase(changes, kept);
+    return changes;
+}
+
 /// Returns true if this host has a GPU of NVIDIA or AMD that is not hidden from the program, or a device for machine learning.
 bool sees_accelerator(const program& what) {
     const auto has_any = [](std::initializer_list<const char*> devices) {
@@ -148,14 +157,6 @@ private:
 
 program describe_process(const process_plan& plan, std::uint32_t number, const std::string& meeting_point) {
     return process_description(plan, number).finish(meeting_point);
-}
-
-std::vector<std::string> without_own_variables() {
-    constexpr std::string_view about_the_machine[] = {"COVEY_GPUS", "COVEY_LABELS", "COVEY_MEMORY_MIB", "COVEY_RDMA_DEVICE",
-                                                      "COVEY_THREADS"};
-    std::vector<std::string> changes = launching::variables_named("COVEY_");
-    for (const std::string_view kept : about_the_machine) std::erase(changes, kept);
-    return changes;
 }
 
 std::string peer_name(const std::string& program, unsigned number) {

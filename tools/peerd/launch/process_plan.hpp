@@ -40,9 +40,8 @@ struct process_plan {
     bool is_isolated = false;  ///< the main peer runs no calls, so the workers share all CPUs and GPUs
     bool pools_host = false;   ///< the workers are told that they have the whole host together
     std::string key_file{};
-    std::string bound_host{};  ///< where they listen, if that is not the address of the order
-    /// Of one worker in a row. Nothing: its launcher knows no restarts, and gets no crash reports.
-    std::optional<unsigned> max_restarts{};
+    std::string bound_host{};                                 ///< where they listen, if that is not the address of the order
+    unsigned max_restarts = 0;                                ///< of one worker in a row
     std::optional<std::vector<std::string>> assigned_gpus{};  ///< by the scheduler, in the order of the processes
     std::optional<std::vector<std::string>> free_gpus{};      ///< to be shared out in place of all the host's
     int attached_main = -1;                                   ///< the socket of a main process that runs already
@@ -64,8 +63,6 @@ struct process_plan {
 /// Returns how process `number` starts. `meeting_point`: the address of the main peer or rank 0, if that runs on this host.
 program describe_process(const process_plan& plan, std::uint32_t number, const std::string& meeting_point);
 
-/// Returns the changes to this process's environment that keep a program out of the daemon's mesh. What describes the machine stays.
-std::vector<std::string> without_own_variables();
 /// Returns what people know a peer by: the program's name and the number.
 std::string peer_name(const std::string& program, unsigned number);
 std::string join_with_commas(const std::vector<std::string>& words);

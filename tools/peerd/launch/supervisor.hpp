@@ -17,7 +17,7 @@ using covey::detail::crash_report;
 /// Reads the text of happening::what::crashed. Returns nothing if it is damaged.
 std::optional<crash_report> decode_crash(const std::string& text);
 
-/// The limit of `peerd run --max-restarts`. In a job_order's environment it also says that the launcher understands crash reports.
+/// The limit of `peerd run --max-restarts`, also in a job_order's environment.
 inline constexpr const char* max_restarts_variable = "COVEY_MAX_RESTARTS";
 
 /// Follows one peer of a job through its restarts. All supervisors of a process belong to one thread.

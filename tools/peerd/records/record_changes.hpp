@@ -35,6 +35,11 @@ inline covey::task<bool> overwrite_records(record_store& records, record_changes
     throw_failure(failure_code::timed_out, "the record store did not confirm the change", "try again");
 }
 
+/// Removes one record likewise.
+inline covey::task<bool> remove_record(record_store& records, const std::string& key) {
+    return overwrite_records(records, {{key, std::nullopt}});
+}
+
 /// Counts the records below the prefix whose names have that owner.
 inline std::size_t count_records_of(const std::string& owner, const record_map& records, std::string_view prefix) {
     return static_cast<std::size_t>(

@@ -265,8 +265,7 @@ private:
         for (;;) {
             launcher_demand report = current_demand();
             const bool had_demand = !report.demand.waiting.empty();
-            covey::task<void> exchange = m_demand->exchange(demand_collectors(*m_looking.self().mesh_view()), std::move(report));
-            co_await std::move(exchange);
+            co_await m_demand->exchange(demand_collectors(*m_looking.self().mesh_view()), std::move(report));
             // Without demand, once a second.
             for (int i = 0; i < (had_demand ? 1 : 10); ++i) {
                 co_await covey::schedule_after(spread_interval);
@@ -283,8 +282,7 @@ private:
             std::vector<machine> chosen = m_placement.spread(*m_looking.self().mesh_view(), current_demand().demand.waiting, next_number);
             for (machine& m : chosen) {
                 happening added{happening::what::added, m.first, 0, m.name};
-                covey::task<void> telling = m_news.push(std::move(added));
-                co_await std::move(telling);
+                co_await m_news.push(std::move(added));
                 m_pauses->add(m.id);
                 report_processes_to(m.id);
                 m_calls.spawn(follow(std::move(m)));
