@@ -27,7 +27,7 @@ delegation find_delegation();
 std::uint64_t daemon_reserve_bytes(std::uint64_t total_bytes) noexcept;
 
 /// Not thread-safe.
-class cgroup_tree final : public cgroup_source {
+class cgroup_tree {
 public:
     /// Moves this process into `daemon`, and kills what an earlier daemon has left. Returns null where that is not allowed or fails.
     /// Call it before any process is started.
@@ -35,7 +35,8 @@ public:
     /// Throws std::system_error.
     explicit cgroup_tree(delegation granted);
 
-    std::shared_ptr<control_group> add(std::string job, std::uint32_t peer, resource_limits limits) override;
+    /// Limits without a controller are left out. Throws std::system_error.
+    std::shared_ptr<control_group> add(std::string job, std::uint32_t peer, resource_limits limits);
 
 private:
     const delegation m_granted;

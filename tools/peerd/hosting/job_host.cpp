@@ -233,7 +233,7 @@ void job_host::wake() noexcept {
 
 void job_host::start(const std::shared_ptr<hosted_job>& job) {
     job->m_plan->bound_host = m_bound_host;
-    job->m_plan->cgroups = m_cgroups.get();
+    if (m_cgroups) job->m_plan->add_cgroup = std::bind_front(&cgroup_tree::add, m_cgroups.get());
     if (job->m_attachment) {
         job->m_attachment->own_host = job->m_plan->own_host();
         job->m_attachment->bound_host = m_bound_host.empty() ? job->m_plan->own_host() : m_bound_host;

@@ -50,11 +50,4 @@ private:
     const resource_limits m_limits;
 };
 
-class cgroup_source {
-public:
-    virtual ~cgroup_source() = default;
-    /// Limits without a controller are left out. Throws std::system_error.
-    virtual std::shared_ptr<control_group> add(std::string job, std::uint32_t peer, resource_limits limits) = 0;
-};
-
 }  // namespace peerd

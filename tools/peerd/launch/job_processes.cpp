@@ -39,7 +39,7 @@ void job_processes::share_namespaces() try {
     if (m_plan->common_namespaces) m_namespaces = *m_plan->common_namespaces;
     if (m_namespaces) return;
     program holder = m_plan->namespace_holder.value();
-    if (m_plan->cgroups != nullptr) holder.cgroup = m_plan->cgroups->add(m_plan->order.job + "-namespaces", 0, holder.limits);
+    if (m_plan->add_cgroup) holder.cgroup = m_plan->add_cgroup(m_plan->order.job + "-namespaces", 0, holder.limits);
     m_namespaces = std::make_shared<shared_namespaces>(std::move(holder));
     if (m_plan->common_namespaces) *m_plan->common_namespaces = m_namespaces;
 } catch (const std::runtime_error& failure) {
@@ -81,7 +81,7 @@ void job_processes::start_until(std::uint32_t count) {
 
 void job_processes::start(supervisor& lifecycle, std::uint32_t number) {
     program what = describe_process(*m_plan, number, m_meeting_point);
-    if (m_plan->cgroups != nullptr) what.cgroup = m_plan->cgroups->add(m_plan->order.job, number, what.limits);
+    if (m_plan->add_cgroup) what.cgroup = m_plan->add_cgroup(m_plan->order.job, number, what.limits);
     if (m_namespaces) m_namespaces->admit(what);
     if (m_is_starting != nullptr) *m_is_starting = true;
     lifecycle.start(std::move(what));

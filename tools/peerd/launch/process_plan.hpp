@@ -47,7 +47,8 @@ struct process_plan {
     int attached_main = -1;                                   ///< the socket of a main process that runs already
     int main_input = -1;                                      ///< in place of /dev/null
     bool has_terminal = false;                                ///< that input is one
-    cgroup_source* cgroups = nullptr;
+    /// May be empty. Throws as cgroup_tree::add.
+    std::function<std::shared_ptr<control_group>(std::string job, std::uint32_t peer, resource_limits limits)> add_cgroup{};
     std::vector<std::shared_ptr<const void>> resources{};  ///< the files and descriptors that the rest names
     std::optional<program> namespace_holder{};             ///< for shared_namespaces
     /// Not null: it has those in common with other jobs, and the first fills this. Only the thread that starts processes may use it.
