@@ -4,12 +4,10 @@
 #include <peerd/common/disk_space.hpp>
 #include <peerd/common/failure.hpp>
 
-#include <covey/process/detail/image_inputs.hpp>
 #include <covey/util/tool.hpp>
 
 #include <algorithm>
 #include <array>
-#include <cstdio>
 #include <filesystem>
 #include <fstream>
 #include <stdexcept>

@@ -4,12 +4,10 @@
 #include <peerd/bundles/installed_tools.hpp>
 #include <peerd/bundles/local_program.hpp>
 #include <peerd/bundles/named_files.hpp>
-#include <peerd/bundles/program_store.hpp>
 #include <peerd/bundles/starter.hpp>
 #include <peerd/common/failure.hpp>
 #include <peerd/launch/ranks.hpp>
 
-#include <covey/util/text.hpp>
 #include <covey/util/tool.hpp>
 
 #include <algorithm>
@@ -18,8 +16,6 @@
 #include <filesystem>
 #include <sstream>
 #include <utility>
-
-#include <unistd.h>
 
 namespace peerd {
 

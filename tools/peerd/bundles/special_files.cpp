@@ -2,8 +2,6 @@
 
 #include <peerd/bundles/program_store.hpp>
 
-#include <covey/process/detail/image_inputs.hpp>
-
 #include <fstream>
 
 #include <sys/stat.h>

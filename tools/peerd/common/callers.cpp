@@ -6,8 +6,6 @@
 
 #include <covey/call/detail/certificate_rules.hpp>
 
-#include <stdexcept>
-
 namespace peerd {
 
 std::string caller::stored(const std::string& given) const {

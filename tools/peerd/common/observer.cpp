@@ -19,7 +19,6 @@
 
 #include <netdb.h>
 #include <sys/socket.h>
-#include <unistd.h>
 
 namespace peerd {
 

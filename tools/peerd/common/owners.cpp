@@ -2,8 +2,6 @@
 
 #include <peerd/common/failure.hpp>
 
-#include <stdexcept>
-
 namespace peerd {
 
 namespace {

@@ -13,7 +13,6 @@
 #include <map>
 #include <mutex>
 #include <ranges>
-#include <stdexcept>
 
 namespace peerd {
 

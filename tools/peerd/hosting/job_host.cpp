@@ -1,6 +1,5 @@
 #include <peerd/hosting/job_host.hpp>
 
-#include <peerd/bundles/workspace.hpp>
 #include <peerd/common/text.hpp>
 #include <peerd/hosting/cgroup_tree.hpp>
 #include <peerd/hosting/drain.hpp>
@@ -13,7 +12,6 @@
 #include <cstdlib>
 #include <new>
 #include <stdexcept>
-#include <string_view>
 #include <system_error>
 #include <utility>
 

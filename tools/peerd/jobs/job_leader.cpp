@@ -9,8 +9,6 @@
 #include <covey/peer.hpp>
 #include <covey/sched/blocking.hpp>
 
-#include <algorithm>
-
 namespace peerd {
 
 namespace {

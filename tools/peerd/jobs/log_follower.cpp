@@ -2,7 +2,6 @@
 
 #include <peerd/common/failure.hpp>
 #include <peerd/common/text.hpp>
-#include <peerd/jobs/job_arrays.hpp>
 #include <peerd/jobs/job_growth.hpp>
 #include <peerd/jobs/job_ranks.hpp>
 #include <peerd/jobs/job_service.hpp>

@@ -1,8 +1,5 @@
 #include <peerd/jobs/user_jobs.hpp>
 
-#include <peerd/common/failure.hpp>
-#include <peerd/common/text.hpp>
-
 namespace peerd {
 
 namespace {

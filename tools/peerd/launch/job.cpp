@@ -11,7 +11,6 @@
 #include <covey/util/text.hpp>
 
 #include <algorithm>
-#include <cerrno>
 #include <chrono>
 #include <csignal>
 #include <cstdint>
@@ -19,7 +18,6 @@
 #include <map>
 #include <optional>
 #include <random>
-#include <system_error>
 
 #include <poll.h>
 #include <sys/signalfd.h>

@@ -6,7 +6,6 @@
 #include <peerd/hosting/bundle_transfer.hpp>
 #include <peerd/hosting/gpu_device_files.hpp>
 #include <peerd/hosting/launcher_reports.hpp>
-#include <peerd/launch/ranks.hpp>
 #include <peerd/launch/supervisor.hpp>
 
 #include <covey/call/remote.hpp>
@@ -15,17 +14,14 @@
 #include <covey/task/when_all.hpp>
 
 #include <algorithm>
-#include <cerrno>
 #include <csignal>
 #include <cstdio>
-#include <cstdlib>
 #include <exception>
 #include <filesystem>
 #include <stdexcept>
 #include <system_error>
 #include <utility>
 
-#include <fcntl.h>
 #include <sys/eventfd.h>
 #include <unistd.h>
 
