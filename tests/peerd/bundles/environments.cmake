@@ -19,7 +19,7 @@ covey_add_peerd_script(projects bundles/projects.py test_environments ignored wo
 
 # Projects run as they do in their own folder.
 covey_add_peerd_script(arrival bundles/arrival.py test_environments trees links directory arguments tools entry_points python_projects python_in_image)
-covey_add_peerd_script(sending bundles/sending.py test_environments arguments live_files own_builds dry_runs env_files
+covey_add_peerd_script(sending bundles/sending.py test_environments arguments renamed_files live_files own_builds dry_runs env_files
   exclusions git_settings cluster_files paths neighbours editable script_links run_variables pip_extras uv_extras)
 set_tests_properties(sending.pip_extras sending.uv_extras PROPERTIES LABELS "cluster;full" TIMEOUT 900)
 covey_add_peerd_script(languages bundles/languages.py test_environments make node java snakemake uv)

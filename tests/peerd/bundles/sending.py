@@ -55,6 +55,21 @@ def arguments():
     assert "a" in sent("true", "a") and "a" in sent("--working-dir", ".", "true")
 
 
+def renamed_files():
+    """The main process of `peerd run` has the originals, and must not read another file than its workers."""
+    enter()
+    write("prod.toml", "prod\n")
+    command = ["run", "--address", os.environ["COVEY_ADDRESS"], "-n", "1", "--files", "prod.toml=app.toml"]
+    assert "applies only to the other hosts" in run(*command, "true")[1]
+    write("app.toml", "test\n")
+    result = subprocess.run([PEERD, *command, "touch", "ran"], capture_output=True, text=True, check=False)
+    assert result.returncode != 0 and "would read your app.toml, which differs" in result.stderr and not Path("ran").exists(), result
+    assert run("submit", *command[-2:], "cat", "app.toml")[0] == "prod\n"
+    write("app.toml", "prod\n")
+    output, errors = run(*command, "cat", "app.toml")
+    assert output == "prod\n" and "warning" not in errors, errors
+
+
 def live_files():
     enter()
     write(".gitignore", "*-wal\n")
@@ -281,6 +296,6 @@ def uv_extras():
     subprocess.run(["uv", "lock", "--check"], check=True)
 
 
-CASES = (arguments, live_files, own_builds, dry_runs, env_files, exclusions, git_settings, cluster_files, paths, neighbours, editable,
-         script_links, run_variables, pip_extras, uv_extras)
+CASES = (arguments, renamed_files, live_files, own_builds, dry_runs, env_files, exclusions, git_settings, cluster_files, paths, neighbours,
+         editable, script_links, run_variables, pip_extras, uv_extras)
 run_case({each.__name__: each for each in CASES}[sys.argv[1]])

@@ -481,15 +481,19 @@ std::pair<fs::path, std::string> parse_files_option(const std::string& option) {
 
 chosen_sources choose_job_sources(const bundle_options& options) { return source_chooser(options).choose(); }
 
-void warn_of_remote_only_files(const bundle_options& options) {
+void check_remote_only_files(const bundle_options& options) {
     const fs::path folder = options.working_directory.empty() ? "." : options.working_directory;
     std::vector<std::string> found;
     for (const std::string& each : options.files) {
-        try {
-            const auto [source, name] = parse_files_option(each);
-            if (std::error_code missing; !fs::equivalent(source, folder / name, missing)) found.push_back(each);
-        } catch (const std::runtime_error&) {
-            continue;  // choose_job_sources refuses it
+        const auto [source, name] = parse_files_option(each);
+        const fs::path local = folder / name;
+        if (std::error_code missing; fs::equivalent(source, local, missing)) continue;
+        if (!fs::is_regular_file(source) || !fs::is_regular_file(local)) {
+            found.push_back(each);
+        } else if (images::remembered_hash(source) != images::remembered_hash(local)) {
+            throw_failure(failure_code::bad_argument,
+                          "--files " + each + ": the processes here would read your " + name + ", which differs",
+                          "copy the file there, choose another destination, or use `peerd submit`");
         }
     }
     if (found.empty()) return;

@@ -24,8 +24,9 @@ struct chosen_sources {
 std::pair<std::filesystem::path, std::string> parse_files_option(const std::string& option);
 /// Says on standard error what is left out, and what the arguments add. Blocks. Throws std::runtime_error.
 chosen_sources choose_job_sources(const bundle_options& options);
-/// Warns of each --files that a process which uses the originals does not find at its destination. Blocks.
-void warn_of_remote_only_files(const bundle_options& options);
+/// For processes that use the originals: throws std::runtime_error if they would find another file at the destination of a --files, and
+/// warns of the other destinations that are not their sources. Blocks.
+void check_remote_only_files(const bundle_options& options);
 
 /// Follows the links in a destination, which need not exist. The result is empty for the top, and absolute after an absolute link. Returns
 /// nothing for a cycle and for a path above the top.

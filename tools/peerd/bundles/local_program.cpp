@@ -53,7 +53,7 @@ bundle collect_program(const std::string& name, const bundle_options& options) {
 
 std::shared_ptr<const workspace> find_local_image(job_options& job, bundle_options& options, bool has_other_hosts) {
     if (job.attaches && has_other_hosts) return nullptr;  // the only process on this machine is running already
-    if (has_other_hosts) warn_of_remote_only_files(options);
+    if (has_other_hosts) check_remote_only_files(options);
     use_python_of_image(job.argv, options);
     const std::string script = locate_local_script(job.argv, options, has_other_hosts);
     if (!options.has_image()) return nullptr;
