@@ -1,11 +1,9 @@
 #include <peerd/hosting/job_host.hpp>
 
-#include <peerd/bundles/workspace.hpp>
 #include <peerd/common/text.hpp>
 #include <peerd/hosting/cgroup_tree.hpp>
 #include <peerd/hosting/drain.hpp>
 #include <peerd/hosting/host_faults.hpp>
-#include <peerd/hosting/memory_watch.hpp>
 #include <peerd/launch/process_table.hpp>
 
 #include <algorithm>
@@ -14,7 +12,6 @@
 #include <cstdlib>
 #include <new>
 #include <stdexcept>
-#include <string_view>
 #include <system_error>
 #include <utility>
 
@@ -234,7 +231,7 @@ void job_host::wake() noexcept {
 
 void job_host::start(const std::shared_ptr<hosted_job>& job) {
     job->m_plan->bound_host = m_bound_host;
-    job->m_plan->cgroups = m_cgroups.get();
+    if (m_cgroups) job->m_plan->add_cgroup = std::bind_front(&cgroup_tree::add, m_cgroups.get());
     if (job->m_attachment) {
         job->m_attachment->own_host = job->m_plan->own_host();
         job->m_attachment->bound_host = m_bound_host.empty() ? job->m_plan->own_host() : m_bound_host;
@@ -318,12 +315,7 @@ void job_host::apply_state(hosted_job& job) {
     job.m_processes->set_suspended(state == job_state::suspended);
 }
 
-void job_host::say_stopped(hosted_job& job, const std::string& by) {
-    happening h;
-    h.kind = happening::what::stopped;
-    h.text = by;
-    job.add(std::move(h));
-}
+void job_host::say_stopped(hosted_job& job, const std::string& by) { job.add({happening::what::stopped, 0, 0, by}); }
 
 void job_host::run() {
     for (;;) {

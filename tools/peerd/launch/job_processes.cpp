@@ -39,7 +39,7 @@ void job_processes::share_namespaces() try {
     if (m_plan->common_namespaces) m_namespaces = *m_plan->common_namespaces;
     if (m_namespaces) return;
     program holder = m_plan->namespace_holder.value();
-    if (m_plan->cgroups != nullptr) holder.cgroup = m_plan->cgroups->add(m_plan->order.job + "-namespaces", 0, holder.limits);
+    if (m_plan->add_cgroup) holder.cgroup = m_plan->add_cgroup(m_plan->order.job + "-namespaces", 0, holder.limits);
     m_namespaces = std::make_shared<shared_namespaces>(std::move(holder));
     if (m_plan->common_namespaces) *m_plan->common_namespaces = m_namespaces;
 } catch (const std::runtime_error& failure) {
@@ -63,7 +63,7 @@ void job_processes::start_until(std::uint32_t count) {
                 add(happening::what::started, 0, m_plan->is_hosted ? 0 : main.introduce(describe_process(*m_plan, 0, {})));
                 continue;
             }
-            supervisor lifecycle(number, are_ranks || m_plan->is_main(number) ? 0 : m_plan->max_restarts.value_or(0));
+            supervisor lifecycle(number, are_ranks || m_plan->is_main(number) ? 0 : m_plan->max_restarts);
             start(lifecycle, number);
             m_processes.push_back({number, std::move(lifecycle)});
         }
@@ -81,7 +81,7 @@ void job_processes::start_until(std::uint32_t count) {
 
 void job_processes::start(supervisor& lifecycle, std::uint32_t number) {
     program what = describe_process(*m_plan, number, m_meeting_point);
-    if (m_plan->cgroups != nullptr) what.cgroup = m_plan->cgroups->add(m_plan->order.job, number, what.limits);
+    if (m_plan->add_cgroup) what.cgroup = m_plan->add_cgroup(m_plan->order.job, number, what.limits);
     if (m_namespaces) m_namespaces->admit(what);
     if (m_is_starting != nullptr) *m_is_starting = true;
     lifecycle.start(std::move(what));
@@ -159,7 +159,7 @@ void job_processes::on_exit(process& each, std::int64_t now_us) {
     if (each.lifecycle.has_given_up()) each.why_ended += gave_up_suffix;
     const bool was_ended_here = !is_own_end && WIFSIGNALED(status) && (WTERMSIG(status) == SIGKILL || WTERMSIG(status) == SIGTERM);
     if (crash && !m_plan->is_main(each.number)) notify_main(*crash);
-    if (crash && !was_ended_here && m_plan->max_restarts) {
+    if (crash && !was_ended_here) {
         covey::byte_buffer encoded;
         covey::wire::encode(encoded, *crash);
         add(happening::what::crashed, each.number, status, std::string(covey::as_text(encoded.view())));
@@ -197,22 +197,17 @@ void job_processes::begin_ending() {
     m_may_start = false;
     m_was_asked_to_end = true;
     if (m_attached) end_attached(W_EXITCODE(0, SIGTERM), describe_status(W_EXITCODE(0, SIGTERM)));
+    for (process& each : m_processes) each.lifecycle.cancel_restart();
 }
 
 void job_processes::stop(clock::duration limit) {
     begin_ending();
-    for (process& each : m_processes) {
-        each.lifecycle.cancel_restart();
-        each.lifecycle.process().stop(limit);
-    }
+    for (const process& each : m_processes) each.lifecycle.process().stop(limit);
 }
 
 void job_processes::kill() {
     begin_ending();
-    for (process& each : m_processes) {
-        each.lifecycle.cancel_restart();
-        each.lifecycle.process().kill();
-    }
+    for (const process& each : m_processes) each.lifecycle.process().kill();
 }
 
 void job_processes::signal_programs(int number, bool only_main) const {
