@@ -1,6 +1,5 @@
 // `peerd deploy` and `peerd app`.
 #include <peerd/apps/gateway_credentials.hpp>
-#include <peerd/cli/gateway_options.hpp>
 #include <peerd/cli/json_results.hpp>
 #include <peerd/cli/submit.hpp>
 #include <peerd/client/schedules.hpp>
@@ -50,24 +49,21 @@ int report_deployment(const app_options& options, const client::deployment& done
     return worked;
 }
 
-struct deploy_command : app_options {
+struct app_command : app_options {
     bool is_dry_run = false;
-};
-
-int run_deploy(const deploy_command& given, const CLI::App& command) {
-    app_options options = with_given_options(static_cast<const app_options&>(given), command);
-    options.argv = program_arguments(command);
-    observer looking(options.job.mesh, "peerd-app");
-    refuse_unread_input(options.job);
-    if (!given.is_dry_run) return report_deployment(options, client::deploy(looking, options, {}));
-    return report_dry_run(client::check(looking, options), options.job.mesh.json);
-}
-
-struct rollback_command : app_options {
     bool with_settings = false;
 };
 
-int run_app_rollback(const rollback_command& options) {
+int run_deploy(app_command options, const CLI::App& command) {
+    options.job.given = given_options(command);
+    options.argv = program_arguments(command);
+    observer looking(options.job.mesh, "peerd-app");
+    refuse_unread_input(options.job);
+    if (!options.is_dry_run) return report_deployment(options, client::deploy(looking, options));
+    return report_dry_run(client::check(looking, options), options.job.mesh.json);
+}
+
+int run_app_rollback(const app_command& options) {
     observer looking(options.job.mesh, "peerd-app");
     const rollback_kind kind = options.with_settings ? rollback_kind::with_settings : rollback_kind::build;
     return report_deployment(options, client::roll_back(looking, options.name, kind));
@@ -172,10 +168,6 @@ std::string normalize_health(const std::string& text) {
     return text.starts_with("grpc:") ? std::string(grpc_health_path) + "?" + text.substr(5) : text;
 }
 
-CLI::Option* add_count(CLI::App& command, const char* name, std::uint32_t& value, const char* help, unsigned min, unsigned max) {
-    return command.add_option(name, value, help)->check(CLI::Range(min, max))->type_name("N");
-}
-
 void add_replica_options(CLI::App& command, app_options& options) {
     replica_options& replicas = options.replicas;
     add_count(command, "--min", replicas.min, "Replicas that always run (default 0)", 0, max_replicas);
@@ -188,12 +180,10 @@ void add_replica_options(CLI::App& command, app_options& options) {
     add_count(command, "--cpus", replicas.cpus, "CPUs to reserve for each process", 0, 1024);
     add_count(command, "--gpus", replicas.gpus, "GPUs for each process", 0, 1024);
     add_count(command, "--memory-mib", replicas.memory_mib, "Memory to reserve for each process", 0, 1U << 30)->transform(as_mib());
-    add_value(command, "--resource", "NAME=COUNT", options.job.resources, "Custom resource for each process; may be repeated")
-        ->allow_extra_args(false)
-        ->check(check_by([](const std::string& text) { covey::peer_config().add_resource(text); }));
-    add_value(command, "--where", "NAME=VALUE", options.job.where, "Label that the daemons of its replicas must have; may be repeated")
-        ->allow_extra_args(false)
-        ->check(check_by([](const std::string& text) { covey::peer_config().add_label(text); }));
+    add_list(command, "--resource", "NAME=COUNT", options.job.resources, "Custom resource for each process; may be repeated")
+        ->check(check_resource);
+    add_list(command, "--where", "NAME=VALUE", options.job.where, "Label that the daemons of its replicas must have; may be repeated")
+        ->check(check_label);
     add_value(command, "--health", "PATH", replicas.health,
               "Path at which a healthy replica answers GET with 2xx; grpc or grpc:NAME for gRPC's check; none: listening is enough")
         ->transform(normalize_health)
@@ -210,9 +200,8 @@ void add_replica_options(CLI::App& command, app_options& options) {
 }
 
 void add_deploy_command(command_line& line) {
-    const auto run = [&line](const deploy_command& options) { return run_deploy(options, *line.app.get_subcommand("deploy")); };
     auto [command, options] =
-        line.add<deploy_command>("deploy", "Keep an HTTP service available under a name and port, or roll it to a new build", run);
+        line.add<app_command>("deploy", "Keep an HTTP service available under a name and port, or roll it to a new build", run_deploy);
     command.footer(
         "The program follows the options, and listens at 127.0.0.1 on {port} or $PORT:\n  peerd deploy --name echo --listen 8000 "
         "./serve_echo --port '{port}'\nAn app keeps each setting that a later deployment does not name or --unset.");
@@ -222,10 +211,15 @@ void add_deploy_command(command_line& line) {
     add_mesh_options(command, options.job.mesh, "a JSON object");
 }
 
+template <class Run>
+command_line::command<app_command> add_app_command(command_line& line, CLI::App& group, const char* name, const char* help, Run run) {
+    const auto added = line.add<app_command>(group, name, help, run);
+    added.syntax.add_option("name", added.options.name, "Name of the app")->required()->check(check_by(check_record_name));
+    return added;
+}
+
 void add_scale_command(command_line& line, CLI::App& group) {
-    const auto run = [&group](const app_options& options) { return run_app_scale(options, *group.get_subcommand("scale")); };
-    auto [command, options] = line.add<app_options>(group, "scale", "Change an app's limits without a new build", run);
-    command.add_option("name", options.name, "Name of the app")->required()->check(check_by(check_record_name));
+    auto [command, options] = add_app_command(line, group, "scale", "Change an app's limits without a new build", run_app_scale);
     add_count(command, "--min", options.replicas.min, "Replicas that always run", 0, max_replicas);
     add_count(command, "--max", options.replicas.max, "Most replicas", 1, max_replicas);
     add_count(command, "--concurrency", options.replicas.concurrency, "Simultaneous requests per replica to scale for", 1, 1000000);
@@ -237,37 +231,26 @@ void add_scale_command(command_line& line, CLI::App& group) {
     add_mesh_options(command, options.job.mesh, "a JSON object");
 }
 
-void add_rollback_command(command_line& line, CLI::App& group) {
-    auto [command, options] = line.add<rollback_command>(group, "rollback", "Roll an app to its previous build", run_app_rollback);
-    command.add_option("name", options.name, "Name of the app")->required()->check(check_by(check_record_name));
-    command.add_flag("--with-settings", options.with_settings,
-                     "Restore that build's settings too, except those that decide who has access");
-    add_mesh_options(command, options.job.mesh);
-}
-
 }  // namespace
 
 void add_request_options(CLI::App& command, app_options& options) {
     add_value(command, "--name", "NAME", options.name, "Name of the app")->required()->check(check_by(check_record_name));
     add_value(command, "--listen", "[IP:]PORT", options.listen, "The app's address (default: a free loopback port)")
         ->transform(normalize_listen);
-    add_value(command, "--on", "MACHINE[=[IP:]PORT],...", options.machines,
-              "The gateways: daemons that serve the port, or `all` (default: the one at --address)")
+    add_list(command, "--on", "MACHINE[=[IP:]PORT],...", options.machines,
+             "The gateways: daemons that serve the port, or `all` (default: the one at --address)")
         ->delimiter(',')
-        ->allow_extra_args(false)
         ->transform(normalize_gateway);
-    add_value(command, "--unset", "OPTION[=ENTRY]", options.unset,
-              "Remove a setting of the app, such as tls-cert, volume=PATH or env=NAME, or `all`; may be repeated")
-        ->allow_extra_args(false);
+    add_list(command, "--unset", "OPTION[=ENTRY]", options.unset,
+             "Remove a setting of the app, such as tls-cert, volume=PATH or env=NAME, or `all`; may be repeated");
     add_gateway_options(command, options.job.spec.settings.gateway);
     add_replica_options(command, options);
     add_seconds(command, "--idle", options.build.idle_s, "Seconds without requests after which its last replica stops; 0: never",
                 {0, 31'536'000});
     add_seconds(command, "--ready-limit", options.build.ready_limit_s, "Seconds to wait for a replica to become healthy", {1, 3600});
     command.add_flag("--allow-unauthenticated", options.allow_unauthenticated, "Listen beyond loopback without --secret COVEY_HTTP_TOKEN");
-    add_value(command, "--env", "NAME=VALUE", options.job.environment,
-              "Environment variable, in which {port} is replaced; NAME alone copies the local value; may be repeated")
-        ->allow_extra_args(false)
+    add_list(command, "--env", "NAME=VALUE", options.job.environment,
+             "Environment variable, in which {port} is replaced; NAME alone copies the local value; may be repeated")
         ->check(check_by(check_app_variable));
     add_env_file_option(command, options.job.environment, &options.job.spec.settings.replica.file_variables);
     add_secret_option(command, options.build.secrets);
@@ -281,27 +264,20 @@ void add_request_options(CLI::App& command, app_options& options) {
     add_bundle_options(command, options.job.bundle);
 }
 
-app_options with_given_options(app_options options, const CLI::App& command) {
-    for (const CLI::Option* const each : command.get_options()) {
-        if (each->count() != 0) options.given.insert(each->get_name());
-    }
-    return options;
-}
-
 void add_apps(command_line& line) {
     add_deploy_command(line);
-    CLI::App& group = *line.app.add_subcommand("app", "Manage the services of peerd deploy");
-    group.require_subcommand(1);
+    CLI::App& group = line.add_group("app", "Manage the services of peerd deploy");
     auto [list, listed] = line.add<mesh_options>(group, "list", "List the apps", run_app_list);
     add_mesh_options(list, listed, "a JSON array");
     add_scale_command(line, group);
-    add_rollback_command(line, group);
+    auto [rollback, rolled] = add_app_command(line, group, "rollback", "Roll an app to its previous build", run_app_rollback);
+    rollback.add_flag("--with-settings", rolled.with_settings,
+                      "Restore that build's settings too, except those that decide who has access");
+    add_mesh_options(rollback, rolled.job.mesh);
     for (const auto& [command, options] :
-         {line.add<app_options>(group, "logs", "Print an app's latest output", run_app_logs),
-          line.add<app_options>(group, "remove", "Stop an app, or all functions of a covey.App, and free its port", run_app_remove)}) {
-        command.add_option("name", options.name, "Name of the app")->required()->check(check_by(check_record_name));
+         {add_app_command(line, group, "logs", "Print an app's latest output", run_app_logs),
+          add_app_command(line, group, "remove", "Stop an app, or all functions of a covey.App, and free its port", run_app_remove)})
         add_mesh_options(command, options.job.mesh);
-    }
 }
 
 }  // namespace peerd

@@ -131,7 +131,7 @@ void add_autoscale(command_line& line) {
         line.add<autoscale_options>("autoscale", "Start and stop nodes as the jobs of a mesh need them", run_autoscale);
     command.footer(
         "It runs until SIGINT or SIGTERM, and then leaves the nodes running. Of several, one is active and the others stand by.");
-    command.add_option("CONFIG", options.config_file, "The provider and the node types, in TOML")->required()->type_name("FILE");
+    add_value(command, "CONFIG", "FILE", options.config_file, "The provider and the node types, in TOML")->required();
     command.add_flag("--dry-run", options.is_dry_run, "Print the nodes and the plan, and change nothing");
     command.add_flag("--stop-all", options.stops_all, "Stop all nodes, busy or not, and return when they are gone");
     add_mesh_options(command, options.mesh, "one object per line, or the plan");

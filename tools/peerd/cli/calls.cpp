@@ -65,9 +65,9 @@ mesh_options choose_mesh(const calls_options& options, bool has_address) {
     return jobs.back().mesh;
 }
 
-int run_calls(const calls_options& chosen, bool has_address) {
+int run_calls(const calls_options& chosen, const CLI::App& command) {
     const mesh_options& options = chosen.mesh;
-    observer looking(choose_mesh(chosen, has_address), "peerd-calls");
+    observer looking(choose_mesh(chosen, command.count("--address") != 0), "peerd-calls");
     const covey::peer_id id = looking.view().members.front().id();
     covey::peer& self = looking.self();
     looking.wait_for(id);
@@ -161,12 +161,9 @@ int run_trace(const view_options& options) {
 }  // namespace
 
 void add_calls(command_line& line) {
-    const auto run = [&line](const calls_options& chosen) {
-        return run_calls(chosen, line.app.get_subcommand("calls")->count("--address") != 0);
-    };
-    auto [command, options] = line.add<calls_options>("calls", "Show a member's call counts, latencies and errors by function", run);
+    auto [command, options] = line.add<calls_options>("calls", "Show a member's call counts, latencies and errors by function", run_calls);
     command.footer("Without --address or COVEY_ADDRESS it shows the job that you have started on this machine with `peerd run`, if any.");
-    command.add_option("--pid", options.pid, "The job of this `peerd run` process")->check(CLI::PositiveNumber)->type_name("PID");
+    add_value(command, "--pid", "PID", options.pid, "The job of this `peerd run` process")->check(CLI::PositiveNumber);
     add_mesh_options(command, options.mesh, "an object");
 
     auto [why, view] = line.add<view_options>("why", "List the waiting calls of all members and jobs, and what they wait for", run_why);

@@ -76,15 +76,12 @@ int issue_certificate(const certs_options& options) {
 }
 
 void add_certs(command_line& line) {
-    CLI::App& certs = *line.app.add_subcommand("certs", "Create a certificate authority and issue certificates");
-    certs.require_subcommand(1);
+    CLI::App& certs = line.add_group("certs", "Create a certificate authority and issue certificates");
     certs.footer("See docs/concepts/security.md. To renew a certificate, replace its files.");
     const auto add = [&](const char* name, const char* help, int (*run)(const certs_options&)) {
         const auto added = line.add<certs_options>(certs, name, help, run);
         added.syntax.add_option("DIRECTORY", added.options.directory, "Directory of the authority")->required();
-        added.syntax.add_option("--days", added.options.days, "Validity in days (default: 365; 3650 for an authority)")
-            ->check(CLI::Range(1, 36500))
-            ->type_name("N");
+        add_count(added.syntax, "--days", added.options.days, "Validity in days (default: 365; 3650 for an authority)", 1, 36500);
         add_json_option(added.syntax, added.options.json, "an object with the paths and the certificate's SHA-256");
         return added;
     };
@@ -97,7 +94,7 @@ void add_certs(command_line& line) {
                     "of its own")
         ->check(CLI::IsMember({"peer", "call", "deploy", "user"}))
         ->capture_default_str();
-    issue.add_option("--out", options.out, "Output directory (default: DIRECTORY)")->type_name("DIRECTORY");
+    add_value(issue, "--out", "DIRECTORY", options.out, "Output directory (default: DIRECTORY)");
 }
 
 }  // namespace peerd

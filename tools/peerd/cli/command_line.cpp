@@ -49,6 +49,36 @@ CLI::Validator as_mib() {
     return {convert, ""};
 }
 
+std::string check_label(const std::string& text) {
+    return check_by([](const auto& each) { covey::peer_config().add_label(each); })(text);
+}
+
+std::string check_resource(const std::string& text) {
+    return check_by([](const auto& each) { covey::peer_config().add_resource(each); })(text);
+}
+
+static std::string listing_cell(const nlohmann::json& value) {
+    if (value.is_string()) return value.get<std::string>();
+    if (value.empty()) return "-";
+    if (!value.is_array()) return value.dump();
+    std::string text;
+    for (const nlohmann::json& each : value) text.append(text.empty() ? "" : ",").append(listing_cell(each));
+    return text;
+}
+
+void print_listing(const nlohmann::json& all, std::initializer_list<const char*> columns, bool as_json) {
+    if (as_json) return print_json(all);
+    std::vector<std::vector<std::string>> rows(1);
+    for (const char* const column : columns) {
+        for (char& c : rows[0].emplace_back(column)) c = c == '_' ? '-' : static_cast<char>(std::toupper(c));
+    }
+    for (const nlohmann::json& each : all) {
+        rows.emplace_back();
+        for (const char* const column : columns) rows.back().push_back(listing_cell(each.at(column)));
+    }
+    print_columns(rows);
+}
+
 std::string find_own_program(const std::string& name) {
     namespace images = covey::detail::images;
     std::string file = images::parent_of(images::link_target("/proc/self/exe")) + "/" + name;

@@ -1,8 +1,7 @@
 // How peerd's commands are declared, each next to its code, with options that mean the same everywhere; and how peerd ends.
 #pragma once
 
-#include <peerd/common/options.hpp>
-#include <peerd/common/text.hpp>
+#include <peerd/client/requests.hpp>
 
 #include <covey/core/detail/setting_text.hpp>
 
@@ -16,6 +15,8 @@
 
 namespace peerd {
 
+class storage_client;
+struct storage_options;
 struct up_options;
 struct view_options;
 
@@ -38,18 +39,26 @@ struct command_line {
     CLI::App app{"peerd launches covey programs and monitors running meshes.", "peerd"};
     std::function<int()> chosen;  ///< gives the exit code
 
-    /// A command, or one of a group of them. `run(options)` is called when it was chosen.
+    /// A command, or one of a group of them. `run(options)` or `run(options, syntax)` is called when it was chosen.
     template <class Options, class Run>
     command<Options> add(CLI::App& group, const char* name, const char* help, Run run) {
         const auto options = std::make_shared<Options>();
         CLI::App* const syntax = group.add_subcommand(name, help);
-        syntax->callback([this, options, run] { chosen = [options, run] { return run(*options); }; });
+        const auto start = [options, run, syntax]() -> int {
+            if constexpr (std::invocable<Run, Options&>) {
+                return run(*options);
+            } else {
+                return run(*options, *syntax);
+            }
+        };
+        syntax->callback([this, start] { chosen = start; });
         return {*syntax, *options};
     }
     template <class Options, class Run>
     command<Options> add(const char* name, const char* help, Run run) {
         return add<Options>(app, name, help, std::move(run));
     }
+    CLI::App& add_group(const char* name, const char* help) { return *app.add_subcommand(name, help)->require_subcommand(1); }
 };
 
 /// What a command lists, as a table for people and as an array for --json.
@@ -60,6 +69,9 @@ struct result_table {
     std::vector<std::vector<std::string>> rows;
     nlohmann::json objects = nlohmann::json::array();
 };
+
+/// Prints an array of objects as JSON, or those of their fields as a table.
+void print_listing(const nlohmann::json& all, std::initializer_list<const char*> columns, bool as_json);
 
 /// Returns the path of a program that comes with peerd. Throws std::runtime_error if it is neither beside it nor in PATH.
 std::string find_own_program(const std::string& name);
@@ -77,6 +89,9 @@ void add_view_options(CLI::App& command, view_options& options);
 
 /// Adds those of `peerd up`.
 void add_up_options(CLI::App& command, up_options& options);
+/// Adds a command with the options of the mesh and --daemon, and with --json if it `lists`.
+command_line::command<storage_options> add_storage_command(command_line& line, CLI::App& group, const char* name, const char* help,
+                                                           void (*run)(storage_client&, const storage_options&), bool lists);
 /// Adds the commands `share` and `unshare` to the group `volume` or `secret`.
 void add_share_commands(command_line& line, CLI::App& group);
 
@@ -85,6 +100,9 @@ CLI::Validator as_address(std::uint16_t port = covey::detail::default_port);
 /// For CLI::Option::transform: converts a duration to seconds and a size to MiB, rounded up. A number alone already has that unit.
 CLI::Validator as_seconds();
 CLI::Validator as_mib();
+/// For CLI::Option::check.
+std::string check_label(const std::string& text);
+std::string check_resource(const std::string& text);
 /// For CLI::Option::check: wraps a function that throws for texts that it does not take.
 template <class F>
 std::function<std::string(const std::string&)> check_by(F f) {
@@ -103,6 +121,22 @@ template <class T>
 CLI::Option* add_value(CLI::App& command, const char* name, const char* type, T& value, const char* help, const char* variable = "") {
     return command.add_option(name, value, help)->type_name(type)->envname(variable);
 }
+/// The same for a value that stays empty unless the option is given. A number has 32 bits.
+template <class T>
+CLI::Option* add_value(CLI::App& command, const char* name, const char* type, std::optional<T>& value, const char* help) {
+    using given = std::conditional_t<std::is_integral_v<T>, std::uint32_t, T>;
+    return command.add_option_function<given>(name, [&value](const given& read) { value = read; }, help)->type_name(type);
+}
+/// Adds one that takes one value each time that it is given.
+inline CLI::Option* add_list(CLI::App& command, const char* name, const char* type, std::vector<std::string>& values, const char* help) {
+    return add_value(command, name, type, values, help)->allow_extra_args(false);
+}
+CLI::Option* add_count(CLI::App& command, const char* name, auto& value, const char* help, unsigned min, unsigned max) {
+    return add_value(command, name, "N", value, help)->check(CLI::Range(min, max));
+}
+CLI::Option* add_duration(CLI::App& command, const char* name, auto& value, const char* help, unsigned min_s, unsigned max_s) {
+    return add_value(command, name, "DURATION", value, help)->transform(as_seconds())->check(CLI::Range(min_s, max_s));
+}
 /// Adds one for a duration in that range of seconds, whose default --help shows.
 inline CLI::Option* add_seconds(CLI::App& command, const char* name, unsigned& value, const char* help, const CLI::Range& range) {
     return add_value(command, name, "S", value, help)->transform(as_seconds())->check(range)->capture_default_str();
@@ -117,6 +151,12 @@ command_adder add_up, add_autoscale, add_drain, add_members, add_state;
 command_adder add_top, add_calls, add_stack, add_names, add_dashboard, add_trace;
 command_adder add_setup, add_accounts, add_quotas, add_audit, add_keys, add_certs;
 command_adder add_fabric, add_settings, add_doctor, add_completion;
+
+/// Makes --help state ranges, defaults and aliases in words, wrapped at 100 columns. Only commands that are added later inherit this.
+void use_plain_help(CLI::App& app);
+/// Replaces this process with Python if the arguments are `deploy` and a Python file, without --name. Otherwise it returns.
+/// Throws std::system_error if Python cannot be started.
+void deploy_python_app_if_asked(const std::vector<std::string>& arguments);
 
 /// What the last of `words`, those of a command line behind `peerd`, may become. A line is a word, or word, tab and help, or one of
 ///   :files   :directories   :programs   any of these

@@ -159,8 +159,7 @@ void control_session::end() {
 }
 
 void add_control(command_line& line) {
-    const auto run = [&line](const mesh_options& given) -> int {
-        const CLI::App& parsed = *line.app.get_subcommand("control");
+    const auto run = [](const mesh_options& given, const CLI::App& parsed) -> int {
         control_session([&] {
             mesh_options mesh = given;
             use_login(mesh, parsed.count("--address") != 0, parsed.count("--cluster") != 0);

@@ -91,7 +91,6 @@ Request read_request(const json& given) {
     if (syntax.count("--use-entrypoint") == 0 && !given.at("command").empty()) request.argv.clear();
     for (const json& each : given.at("command")) request.argv.push_back(text_in(each));
     if (request.argv.empty() || request.argv[0].empty()) throw_misuse("no program to run");
-    if constexpr (std::is_same_v<Request, app_options>) request = with_given_options(request, syntax);
     request.job.given = given_options(syntax);
     if constexpr (std::is_same_v<Request, client::schedule_request>) request.job.replaces = true;  // a script states all options
     return request;
@@ -173,9 +172,9 @@ json app_deploy(control_session& session, const json& request) {
             return results_of(outcomes);
         }
     }
-    client::deploy_hooks hooks;
-    if (request.value("temporary", false)) hooks.before_roll = [&session](const std::string& name) { session.hold_app(name); };
-    return results_of(client::deploy_all(session.looking(), std::move(all), hooks, request.value("dry_run", false)));
+    client::roll_hook before_roll;
+    if (request.value("temporary", false)) before_roll = [&session](const std::string& name) { session.hold_app(name); };
+    return results_of(client::deploy_all(session.looking(), std::move(all), before_roll, request.value("dry_run", false)));
 }
 
 json app_list(control_session& session, const json&) { return result_json(client::view_apps(session.looking())); }

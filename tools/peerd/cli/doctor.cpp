@@ -59,28 +59,19 @@ const char* name_of(verdict k) { return k == verdict::good ? "good" : k == verdi
 
 /// 0, or why that kind of socket cannot be there.
 int try_to_bind(const addrinfo& at, int type) {
-    const int fd = socket(at.ai_family, type | SOCK_CLOEXEC, 0);
-    if (fd < 0) return errno;
+    const descriptor probe(socket(at.ai_family, type | SOCK_CLOEXEC, 0));
+    if (!probe) return errno;
     const int yes = 1;
     // What is left of connections of before is in nobody's way.
-    if (type == SOCK_STREAM) setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &yes, sizeof yes);
-    const int why = bind(fd, at.ai_addr, at.ai_addrlen) == 0 ? 0 : errno;
-    close(fd);
-    return why;
+    if (type == SOCK_STREAM) setsockopt(probe.get(), SOL_SOCKET, SO_REUSEADDR, &yes, sizeof yes);
+    return bind(probe.get(), at.ai_addr, at.ai_addrlen) == 0 ? 0 : errno;
 }
 
 finding look_at_port(const mesh_options& mesh) {
-    const std::size_t colon = mesh.address.rfind(':');
-    std::string host = mesh.address.substr(0, colon);
-    if (host.starts_with('[') && host.ends_with(']')) host = host.substr(1, host.size() - 2);
-    addrinfo hints{};
-    hints.ai_flags = AI_PASSIVE;
-    hints.ai_socktype = SOCK_STREAM;
-    addrinfo* found = nullptr;
-    if (const int error = getaddrinfo(host.c_str(), mesh.address.c_str() + colon + 1, &hints, &found); error != 0)
+    const auto [found, error] = resolved_address(mesh.address);
+    if (!found)
         return {"port", verdict::bad, mesh.address + ": " + gai_strerror(error), "give --bind a numeric address, such as 10.0.0.1:7400"};
     const int tcp = try_to_bind(*found, SOCK_STREAM), udp = try_to_bind(*found, SOCK_DGRAM);
-    freeaddrinfo(found);
     const int why = tcp != 0 ? tcp : udp;
     if (why == 0) return {"port", verdict::good, mesh.address + " is free, for TCP and UDP"};
     const std::string what = mesh.address + (tcp != 0 ? ", TCP: " : ", UDP: ") + std::strerror(why);
@@ -303,9 +294,7 @@ void add_doctor(command_line& line) {
     auto [command, options] = line.add<doctor_options>("doctor", "Check this machine's setup and suggest fixes", run_doctor);
     mesh_options& mesh = options.mesh;
     command.footer("The exit code is 1 if a check is bad. Notes are informational.");
-    command.add_option("--bind", mesh.address, "The listen address to check")
-        ->envname("COVEY_BIND")
-        ->type_name("ADDRESS:PORT")
+    add_value(command, "--bind", "ADDRESS:PORT", mesh.address, "The listen address to check", "COVEY_BIND")
         ->transform(as_address())
         ->capture_default_str();
     add_value(command, "--state-dir", "DIRECTORY", options.state_directory, "That of peerd up, to check its program cache");

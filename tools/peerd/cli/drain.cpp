@@ -98,10 +98,9 @@ int run_drain(const drain_options& options) {
 void add_drain(command_line& line) {
     auto [command, drain] = line.add<drain_options>("drain", "Move work, objects and named actors off a daemon, and stop it", run_drain);
     command.add_option("node", drain.node, "Name, id or address of the daemon")->required();
-    add_value(command, "--timeout", "DURATION", drain.timeout_s,
-              "Time for its jobs to finish and its workers to leave (default: no limit for jobs, and its --drain-timeout for workers)")
-        ->transform(as_seconds())
-        ->check(CLI::Range(1U, max_drain_timeout_s));
+    add_duration(command, "--timeout", drain.timeout_s,
+                 "Time for its jobs to finish and its workers to leave (default: no limit for jobs, and its --drain-timeout for workers)",
+                 1, max_drain_timeout_s);
     command.add_flag("--force", drain.is_forced, "Drain it even if no majority of the voters is left");
     add_mesh_options(command, drain.mesh);
 }

@@ -18,11 +18,12 @@ struct exec_options {
     bool wants_terminal = false, wants_pipes = false;
 };
 
-int run_exec(const exec_options& options, std::vector<std::string> words) {
+int run_exec(const exec_options& options, const CLI::App& command) {
+    std::vector<std::string> words = command.remaining();
     if (!words.empty() && words[0] == "--") words.erase(words.begin());
     if (words.empty() || words[0].starts_with('-')) {
         const std::string why = words.empty() ? "no job is named" : "unknown option " + words[0];
-        throw start_failure{why + "; usage: peerd exec [OPTIONS] JOB [COMMAND]", misused};
+        throw_misuse(why + "; usage: peerd exec [OPTIONS] JOB [COMMAND]");
     }
     channel_request request{.kind = channel_request::type::command, .words = {words.begin() + 1, words.end()}};
     if (!request.words.empty() && request.words[0] == "--") request.words.erase(request.words.begin());
@@ -80,17 +81,13 @@ int run_forward(const forward_options& options) {
 }
 
 void add_process_option(CLI::App& command, std::optional<std::uint32_t>& process) {
-    const auto keep = [&process](unsigned number) { process = number; };
-    command.add_option_function<unsigned>("--process", keep, "Number of the job's process or rank (default: 0, or else a worker)")
-        ->type_name("N")
-        ->check(CLI::Range(0, 1 << 20));
+    add_count(command, "--process", process, "Number of the job's process or rank (default: 0, or else a worker)", 0, 1 << 20);
 }
 
 }  // namespace
 
 void add_exec(command_line& line) {
-    const auto run = [&line](const exec_options& options) { return run_exec(options, line.app.get_subcommand("exec")->remaining()); };
-    auto [exec, chosen] = line.add<exec_options>("exec", "Run a command or a shell inside a running job", run);
+    auto [exec, chosen] = line.add<exec_options>("exec", "Run a command or a shell inside a running job", run_exec);
     exec.footer(
         "The job and the command follow the options: peerd exec train nvidia-smi\n"
         "It has the job's files, variables, user and limits, and returns the command's exit code.");

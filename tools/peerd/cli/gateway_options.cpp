@@ -1,6 +1,6 @@
-#include <peerd/cli/gateway_options.hpp>
-
+// The options of `peerd deploy` that concern an app's port.
 #include <peerd/apps/stored_formats.hpp>
+#include <peerd/cli/submit.hpp>
 #include <peerd/relay/trusted_proxies.hpp>
 
 #include <algorithm>
@@ -42,8 +42,6 @@ void check_model_name(const std::string& name) {
         throw std::runtime_error("a model's name is ASCII without spaces, commas, quotes and backslashes; repeat --model for several");
 }
 
-void check_trusted_proxy(const std::string& network) { parse_ip_network(network); }
-
 std::string normalize_origin(std::string origin) {
     for (char& c : origin) c = c >= 'A' && c <= 'Z' ? static_cast<char>(c - 'A' + 'a') : c;
     if (origin == "*") return origin;
@@ -68,41 +66,33 @@ std::string normalize_pem_source(const std::string& source) {
 }  // namespace
 
 void add_gateway_options(CLI::App& command, gateway_settings& settings) {
-    const auto add_list = [&command](const char* name, const char* type, std::vector<std::string>& values, const char* help) {
-        return add_value(command, name, type, values, help)->allow_extra_args(false);
-    };
-    const auto add_text = [&command](const char* name, const char* type, std::optional<std::string>& value, const char* help) {
-        return command.add_option_function<std::string>(name, [&value](const std::string& text) { value = text; }, help)->type_name(type);
-    };
-    add_text("--token-secret", "NAME", settings.token_secret, "Secret with this app's own token, in place of --secret COVEY_HTTP_TOKEN")
+    add_value(command, "--token-secret", "NAME", settings.token_secret,
+              "Secret with this app's own token, in place of --secret COVEY_HTTP_TOKEN")
         ->check(check_by(check_secret_name));
-    add_list("--public", "PATH", settings.public_paths, "Path that needs no token, with those below it; may be repeated")
+    add_list(command, "--public", "PATH", settings.public_paths, "Path that needs no token, with those below it; may be repeated")
         ->check(check_by(check_public_path));
     command.add_flag("--pass-token", settings.passes_token, "Show the token to the program, which checks it itself, as covey's servers do");
     command.add_flag("--tcp", settings.is_tcp, "Relay whole connections, for a program that speaks TLS or another protocol than HTTP");
-    CLI::Option* const certificate = add_text("--tls-cert", "FILE|secret:NAME", settings.tls_cert,
-                                              "Serve HTTPS with this PEM certificate chain; a file is read on each gateway")
-                                         ->transform(normalize_pem_source);
-    add_text("--tls-key", "FILE|secret:NAME", settings.tls_key, "Its private key (default: in --tls-cert)")
+    add_value(command, "--tls-cert", "FILE|secret:NAME", settings.tls_cert,
+              "Serve HTTPS with this PEM certificate chain; a file is read on each gateway")
+        ->transform(normalize_pem_source);
+    add_value(command, "--tls-key", "FILE|secret:NAME", settings.tls_key, "Its private key (default: in --tls-cert)")
         ->transform(normalize_pem_source)
-        ->needs(certificate);
-    add_list("--host", "NAME", settings.hosts, "Take the port's requests for this host name; may be repeated")->transform(normalize_host);
-    add_text("--prefix", "PATH", settings.prefix, "Take the port's requests below this path, which the program does not see")
+        ->needs("--tls-cert");
+    add_list(command, "--host", "NAME", settings.hosts, "Take the port's requests for this host name; may be repeated")
+        ->transform(normalize_host);
+    add_value(command, "--prefix", "PATH", settings.prefix, "Take the port's requests below this path, which the program does not see")
         ->transform(normalize_prefix);
     command.add_flag("--keep-prefix", settings.keeps_prefix, "Let the program see the --prefix in its paths");
-    add_list("--model", "NAME", settings.models, "Take the port's requests for this model; may be repeated")
+    add_list(command, "--model", "NAME", settings.models, "Take the port's requests for this model; may be repeated")
         ->check(check_by(check_model_name));
-    add_list("--cors-origin", "ORIGIN", settings.cors_origins, "Origin whose pages may use the app, or *; may be repeated")
+    add_list(command, "--cors-origin", "ORIGIN", settings.cors_origins, "Origin whose pages may use the app, or *; may be repeated")
         ->transform(normalize_origin);
-    const auto keep_timeout = [&settings](unsigned seconds) { settings.request_timeout_s = seconds; };
-    command
-        .add_option_function<unsigned>("--request-timeout", keep_timeout, "Time after which a request without a response gets status 504")
-        ->type_name("DURATION")
-        ->transform(as_seconds())
-        ->check(CLI::Range(1U, 86400U));
+    add_duration(command, "--request-timeout", settings.request_timeout_s, "Time after which a request without a response gets status 504",
+                 1, 86400);
     command.add_flag("--access-log", settings.has_access_log, "Log each request at its gateway; see peerd app logs");
-    add_list("--trusted-proxy", "IP[/BITS]", settings.trusted_proxies, "Proxy whose X-Forwarded-* headers count; may be repeated")
-        ->check(check_by(check_trusted_proxy));
+    add_list(command, "--trusted-proxy", "IP[/BITS]", settings.trusted_proxies, "Proxy whose X-Forwarded-* headers count; may be repeated")
+        ->check(check_by(parse_ip_network));
 }
 
 }  // namespace peerd

@@ -1,4 +1,5 @@
-#include <peerd/cli/help.hpp>
+// The layout of --help.
+#include <peerd/cli/command_line.hpp>
 
 #include <algorithm>
 #include <memory>

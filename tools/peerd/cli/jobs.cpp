@@ -115,7 +115,7 @@ std::vector<std::string> choose_jobs(observer& looking, const job_filter& chosen
 }
 
 int run_stop(const jobs_options& options) {
-    if (options.chosen.is_empty()) throw start_failure{"JOB is required, or --state or --owner; see peerd stop --help", misused};
+    if (options.chosen.is_empty()) throw_misuse("JOB is required, or --state or --owner; see peerd stop --help");
     for (const std::string& each : options.chosen.ids) refuse_app_as_job(each, "remove");
     observer looking(options.mesh, "peerd-stop");
     int code = worked;
@@ -135,7 +135,7 @@ int run_stop(const jobs_options& options) {
 }
 
 int run_forget(const jobs_options& options) {
-    if (options.chosen.is_empty()) throw start_failure{"JOB is required, or --state or --owner; see peerd forget --help", misused};
+    if (options.chosen.is_empty()) throw_misuse("JOB is required, or --state or --owner; see peerd forget --help");
     observer looking(options.mesh, "peerd-forget");
     for (const std::string& each : choose_jobs(looking, options.chosen, true)) client::forget(looking, each);
     return worked;
@@ -159,7 +159,6 @@ int run_logs(const jobs_options& options) {
 }  // namespace
 
 void add_jobs(command_line& line) {
-    const char* const which = "Job id, as shown by `peerd ps`";
     auto [ends, ended] = line.add<jobs_options>("stop", "Stop jobs on all their machines", run_stop);
     add_job_filter(ends, ended.chosen, {"queued", "running"});
     add_mesh_options(ends, ended.mesh, "an object for each job");
@@ -173,12 +172,10 @@ void add_jobs(command_line& line) {
     logs.footer(
         "Each machine keeps up to 8 MiB of a submitted job on disk, and the last 256 KiB of any other job.\n"
         "Peers on the machine of a `peerd run` print to its terminal.");
-    logs.add_option("JOB", shown.job, which)->required();
+    logs.add_option("JOB", shown.job, "Job id, as shown by `peerd ps`")->required();
     logs.add_flag("-f,--follow", shown.follows, "Follow until the job ends");
-    const auto set_tail = [&log = shown.log](unsigned lines) { log.tail = lines; };
-    logs.add_option_function<unsigned>("--tail", set_tail, "Begin with the last N lines")->type_name("N");
-    const auto set_task = [&log = shown.log](unsigned number) { log.task = number; };
-    logs.add_option_function<unsigned>("--task", set_task, "Print only the output of this task of an array")->type_name("N");
+    add_value(logs, "--tail", "N", shown.log.tail, "Begin with the last N lines");
+    add_value(logs, "--task", "N", shown.log.task, "Print only the output of this task of an array");
     logs.add_flag("--timestamps", shown.log.has_timestamps, "Show when each line was written, in UTC");
     add_all_starts_option(logs, shown.log.accepts_all_starts);
     add_mesh_options(logs, shown.mesh, "one object per line");

@@ -1,5 +1,6 @@
 // `peerd journal` and `peerd queue`.
-#include <peerd/cli/storage_commands.hpp>
+#include <peerd/cli/command_line.hpp>
+#include <peerd/client/storage_client.hpp>
 #include <peerd/common/failure.hpp>
 #include <peerd/common/text.hpp>
 #include <peerd/launch/job_report.hpp>
@@ -70,8 +71,7 @@ std::list<job_folder> folders_of_job(storage_client& client, const std::string& 
 
 /// In the order of the keys, a journal loses its first claim first, so an interrupted deletion leaves one that does not open.
 void delete_folder(storage_client& client, const covey::storage::store& store) {
-    const std::vector<std::string> keys = client.self().run(store.list());
-    client.remove_keys(store, keys);
+    client.remove_keys(store, client.self().run(store.list()));
 }
 
 /// Returns the text if the bytes are an encoded string of UTF-8, and otherwise null.
@@ -240,13 +240,13 @@ void add_journals(command_line& line) {
             ->check(check_by(check_journal_name));
         return added;
     };
-    CLI::App& journals = *line.app.add_subcommand("journal", "List, read and delete what jobs have recorded")->require_subcommand(1);
+    CLI::App& journals = line.add_group("journal", "List, read and delete what jobs have recorded");
     add(journals, "list", "List the journals of jobs", run_journal_list);
     const auto get = add(journals, "get", "Print a job's durable steps, or the results of one", run_journal_get);
     get.syntax.add_option("STEP", get.options.item, "The step's name");
     add(journals, "remove", "Delete the steps, states, dictionaries and queues of an ended job", run_journal_delete);
 
-    CLI::App& queues = *line.app.add_subcommand("queue", "List, read and delete the durable queues of jobs")->require_subcommand(1);
+    CLI::App& queues = line.add_group("queue", "List, read and delete the durable queues of jobs");
     add(queues, "list", "List the queues and their lengths", run_queue_list);
     for (const auto& each : {add(queues, "get", "Print a queue's items without taking them", run_queue_get),
                              add(queues, "remove", "Delete a queue of an ended job", run_queue_delete)})

@@ -124,8 +124,7 @@ int run_keys(const mesh_options& options, key_operation what, const std::string&
 }
 
 void add_keys(command_line& line) {
-    CLI::App& keys = *line.app.add_subcommand("keys", "List or rotate the keys of a running mesh: install, use, remove");
-    keys.require_subcommand(1);
+    CLI::App& keys = line.add_group("keys", "List or rotate the keys of a running mesh: install, use, remove");
     keys.footer(
         "To rotate a key: peerd keygen NEW; peerd keys install NEW; put NEW first in every key file; peerd keys use ITS-FINGERPRINT;\n"
         "peerd keys remove THE-OLD-ONES. Each step may be repeated; one that would cut members off is refused.");

@@ -71,16 +71,8 @@ std::string name_of_option(const std::string& argument) { return argument.substr
 
 /// Returns an invalid descriptor if nothing listens. Each operation on the socket takes at most `limit`.
 covey::util::descriptor connect_probe(const std::string& address, timeval limit = {1, 0}) {
-    const std::size_t colon = address.rfind(':');
-    std::string host = address.substr(0, colon);
-    std::erase_if(host, [](char c) { return c == '[' || c == ']'; });
-    addrinfo hints{};
-    hints.ai_socktype = SOCK_STREAM;
-    addrinfo* first = nullptr;
-    if (colon == address.npos || getaddrinfo(host.c_str(), address.substr(colon + 1).c_str(), &hints, &first) != 0)
-        return covey::util::descriptor();
-    const std::unique_ptr<addrinfo, void (*)(addrinfo*)> found(first, freeaddrinfo);
-    for (const addrinfo* each = first; each != nullptr; each = each->ai_next) {
+    const resolved_address found(address);
+    for (const addrinfo* each = found.first.get(); each != nullptr; each = each->ai_next) {
         covey::util::descriptor probe(socket(each->ai_family, SOCK_STREAM | SOCK_CLOEXEC, 0));
         setsockopt(probe.get(), SOL_SOCKET, SO_SNDTIMEO, &limit, sizeof limit);
         setsockopt(probe.get(), SOL_SOCKET, SO_RCVTIMEO, &limit, sizeof limit);
@@ -112,6 +104,16 @@ std::string first_answering(const std::vector<std::string>& addresses) {
 }
 
 }  // namespace
+
+resolved_address::resolved_address(const std::string& address) {
+    const std::size_t colon = address.rfind(':');
+    std::string host = address.substr(0, colon);
+    std::erase_if(host, [](char c) { return c == '[' || c == ']'; });
+    addrinfo hints{}, *all = nullptr;
+    hints.ai_socktype = SOCK_STREAM;
+    if (colon != address.npos) error = getaddrinfo(host.c_str(), address.substr(colon + 1).c_str(), &hints, &all);
+    if (error == 0) first.reset(all);
+}
 
 port_state probe_port(const std::string& address) {
     const covey::util::descriptor probe = connect_probe(address);

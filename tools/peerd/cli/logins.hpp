@@ -5,7 +5,17 @@
 
 #include <map>
 
+#include <netdb.h>
+
 namespace peerd {
+
+/// The stream addresses of "HOST:PORT" or "[HOST]:PORT". Making it blocks.
+struct resolved_address {
+    explicit resolved_address(const std::string& address);
+
+    std::unique_ptr<addrinfo, void (*)(addrinfo*)> first{nullptr, freeaddrinfo};
+    int error = EAI_NONAME;  ///< of getaddrinfo, if there is none
+};
 
 enum class port_state : std::uint8_t { closed, silent, answering };
 /// Finds out whether a daemon runs at that address. Blocks for up to two seconds.

@@ -1,9 +1,7 @@
 // peerd: starts the processes of a job, keeps a machine in a mesh, looks at a mesh, makes and exchanges keys, makes certificates.
 #include <peerd/cli/command_line.hpp>
-#include <peerd/cli/help.hpp>
 #include <peerd/cli/json_results.hpp>
 #include <peerd/cli/logins.hpp>
-#include <peerd/cli/python_deploy.hpp>
 #include <peerd/launch/process.hpp>
 
 #include <covey/core/config.hpp>

@@ -1,14 +1,18 @@
-// `peerd members` and `peerd settings`.
+// `peerd members`, `peerd names` and `peerd settings`.
 #include <peerd/cli/command_line.hpp>
 #include <peerd/common/observer.hpp>
+#include <peerd/common/text.hpp>
 #include <peerd/observe/picture.hpp>
 
+#include <covey/actor/names.hpp>
 #include <covey/mesh/settings.hpp>
 
 #include <nlohmann/json.hpp>
 
 #include <algorithm>
 #include <cstdio>
+#include <string>
+#include <vector>
 
 namespace peerd {
 
@@ -61,16 +65,43 @@ int run_members(const mesh_options& options) {
 
 int run_settings(bool json) {
     using covey::mesh::text_of;
-    namespace profile = covey::mesh::profile;
-    result_table all({"SETTING", "LOCAL", "LAN", "WAN", "ALLOWED", "MEANING"});
+    nlohmann::json all = nlohmann::json::array();
     for (const covey::mesh::setting& s : covey::mesh::settings()) {
-        all.rows.push_back({std::string(s.name), text_of(s, profile::local()), text_of(s, profile::lan()), text_of(s, profile::wan()),
-                            allowed(s), std::string(s.meaning)});
-        const std::vector<std::string>& row = all.rows.back();
-        all.objects.push_back(
-            {{"setting", row[0]}, {"local", row[1]}, {"lan", row[2]}, {"wan", row[3]}, {"allowed", row[4]}, {"meaning", row[5]}});
+        all.push_back({{"setting", s.name}, {"allowed", allowed(s)}, {"meaning", s.meaning}});
+        for (const char* const each : {"local", "lan", "wan"}) all.back()[each] = text_of(s, covey::mesh::profile::named(each));
     }
-    all.print(json);
+    print_listing(all, {"setting", "local", "lan", "wan", "allowed", "meaning"}, json);
+    return 0;
+}
+
+int run_names(const mesh_options& options) {
+    observer looking(options, "peerd-names");
+    result_table all({"NAME", "CLASS", "PEER", "STARTS", "REPLICAS", "KEEPERS"});
+    for (const covey::member& m : looking.view().members) {
+        if (m.role() == covey::member_role::observer) continue;
+        std::vector<covey::name_info> here;
+        try {
+            looking.wait_for(m.id());
+            here = looking.self().run(covey::names_at(m.id()));
+        } catch (const covey::error& e) {
+            if (e.code() != covey::errc::unknown_function) std::fprintf(stderr, "peerd: %s: %s\n", m.name().c_str(), e.what());
+        }
+        for (const covey::name_info& each : here) {
+            const std::string peer = to_string(m.id());
+            all.rows.push_back({each.name, each.type, m.name().empty() ? peer : m.name(), std::to_string(each.starts),
+                                std::to_string(each.replicas), std::to_string(each.keepers.size())});
+            nlohmann::json keepers = nlohmann::json::array();
+            for (const covey::peer_id who : each.keepers) keepers.push_back(to_string(who));
+            all.objects.push_back({{"name", each.name},
+                                   {"class", each.type},
+                                   {"peer", peer},
+                                   {"peer_name", m.name()},
+                                   {"starts", each.starts},
+                                   {"replicas", each.replicas},
+                                   {"keepers", std::move(keepers)}});
+        }
+    }
+    all.print(options.json);
     return 0;
 }
 
@@ -87,6 +118,11 @@ void add_members(command_line& line) {
 void add_settings(command_line& line) {
     auto [command, json] = line.add<bool>("settings", "List the membership settings and profiles", run_settings);
     add_json_option(command, json, "an array");
+}
+
+void add_names(command_line& line) {
+    auto [command, mesh] = line.add<mesh_options>("names", "List named actors and their peers", run_names);
+    add_mesh_options(command, mesh, "an array");
 }
 
 }  // namespace peerd

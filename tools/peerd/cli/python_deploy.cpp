@@ -1,4 +1,5 @@
-#include <peerd/cli/python_deploy.hpp>
+// `peerd deploy FILE.py`, whose work the Python package does.
+#include <peerd/cli/command_line.hpp>
 
 #include <algorithm>
 #include <array>
@@ -61,9 +62,7 @@ void deploy_python_app_if_asked(const std::vector<std::string>& arguments) {
     const char* const chosen = std::getenv("COVEY_PYTHON");
     std::vector<std::string> words{chosen != nullptr && *chosen != '\0' ? chosen : "python3", "-c", python_deploy_program};
     words.insert(words.end(), arguments.begin() + 1, arguments.end());
-    std::vector<char*> pointers(words.size() + 1, nullptr);
-    std::ranges::transform(words, pointers.begin(), [](std::string& each) { return each.data(); });
-    execvp(words[0].c_str(), pointers.data());
+    execvp(words[0].c_str(), covey::detail::pointers_to(words).data());
     const int code = errno;
     throw std::system_error(code, std::generic_category(), "cannot start " + words[0] + " to deploy functions; set COVEY_PYTHON");
 }

@@ -78,7 +78,7 @@ int run_in_queue(run_command chosen, bool is_count_given) {
     job_spec& spec = queued.spec;
     const bool has_ranks = !job.ranks.empty();
     if (!has_ranks && is_count_given && job.peers == 1)
-        throw start_failure{"the main process runs here, so -n 1 leaves none for the cluster; `peerd submit -t` runs it there", misused};
+        throw_misuse("the main process runs here, so -n 1 leaves none for the cluster; `peerd submit -t` runs it there");
     if (job.threads != 0 && spec.needs.cpus == 0) spec.needs.cpus = job.threads;
     if (job.threads != 0 && job.threads != spec.needs.cpus)
         chosen.across.environment.push_back("COVEY_THREADS=" + std::to_string(job.threads));
@@ -114,60 +114,55 @@ int run_in_queue(run_command chosen, bool is_count_given) {
     return run_attached_main(looking, submit_held_job(looking, queued, argv), job, chosen.across.bundle, image);
 }
 
+int run_job_command(run_command chosen, const CLI::App& command) {
+    const auto is_given = [&command](const char* name) { return command.count(name) != 0; };
+    const bool has_address = !chosen.across.mesh.address.empty();
+    refuse_option_of_others(command);
+    const std::string queue_option = first_queue_option(command);
+    if (!queue_option.empty() && !has_address)
+        throw_misuse(queue_option + " needs --address, because only the daemons have a queue, volumes and secrets");
+    if (!complete_job(chosen.job, words_of_program(command), is_given, "peerd run")) return misused;
+    const char* const usual_key = std::getenv("COVEY_KEY_FILE");
+    if (has_address)
+        chosen.across.mesh.key_file =
+            !chosen.job.key_file.empty() || usual_key == nullptr ? std::exchange(chosen.job.key_file, {}) : usual_key;
+    if (has_address) use_login(chosen.across.mesh, true, is_given("--cluster"));
+    if (has_address) avoid_absent_daemon(chosen.across.mesh);
+    if (!chosen.job.ranks.empty()) {
+        check_rank_environment(chosen.across.environment);
+        check_ranks_per_host_option(parse_rank_range(chosen.job.ranks), std::max(chosen.across.ranks_per_host, 1U));
+    }
+    if (has_address && chosen.job.ranks.empty() && !chosen.job.attaches)
+        set_local_variables(chosen.job, chosen.across.environment, is_given("--env-file"));
+    if (has_address && (!queue_option.empty() || is_user_of(chosen.across.mesh)))
+        return run_in_queue(std::move(chosen), is_given("--peers"));
+    if (has_address && !chosen.job.ranks.empty()) return run_ranks_across(chosen.job, chosen.across);
+    if (has_address) return run_across(chosen.job, chosen.across, is_given("--peers"));
+    const std::shared_ptr<const workspace> image = find_local_image(chosen.job, chosen.across.bundle, false);
+    if (image) prepare_local_gpu_device_files();
+    chosen.job.base.environment = job_environment(chosen.across.environment);
+    return run_in_image(chosen.job, image);
+}
+
 }  // namespace
 
 void add_run(command_line& line) {
-    const auto run = [&line](run_command chosen) -> int {
-        const CLI::App* const command = line.app.get_subcommand("run");
-        const auto is_given = [command](const char* name) { return command->count(name) != 0; };
-        refuse_option_of_others(*command);
-        const std::string queue_option = first_queue_option(*command);
-        if (!queue_option.empty() && chosen.across.mesh.address.empty())
-            throw start_failure{queue_option + " needs --address, because only the daemons have a queue, volumes and secrets", misused};
-        if (!complete_job(chosen.job, words_of_program(*command), is_given, "peerd run")) return misused;
-        const char* const usual_key = std::getenv("COVEY_KEY_FILE");
-        if (!chosen.across.mesh.address.empty())
-            chosen.across.mesh.key_file =
-                !chosen.job.key_file.empty() || usual_key == nullptr ? std::exchange(chosen.job.key_file, {}) : usual_key;
-        const bool has_address = !chosen.across.mesh.address.empty();
-        if (has_address) use_login(chosen.across.mesh, true, is_given("--cluster"));
-        if (has_address) avoid_absent_daemon(chosen.across.mesh);
-        if (!chosen.job.ranks.empty()) {
-            check_rank_environment(chosen.across.environment);
-            check_ranks_per_host_option(parse_rank_range(chosen.job.ranks), std::max(chosen.across.ranks_per_host, 1U));
-        }
-        if (has_address && chosen.job.ranks.empty() && !chosen.job.attaches)
-            set_local_variables(chosen.job, chosen.across.environment, is_given("--env-file"));
-        if (has_address && (!queue_option.empty() || is_user_of(chosen.across.mesh)))
-            return run_in_queue(std::move(chosen), is_given("--peers"));
-        if (has_address && !chosen.job.ranks.empty()) return run_ranks_across(chosen.job, chosen.across);
-        if (has_address) return run_across(chosen.job, chosen.across, is_given("--peers"));
-        const std::shared_ptr<const workspace> image = find_local_image(chosen.job, chosen.across.bundle, false);
-        if (image) prepare_local_gpu_device_files();
-        chosen.job.base.environment = job_environment(chosen.across.environment);
-        return run_in_image(chosen.job, image);
-    };
     auto [command, options] =
-        line.add<run_command>("run", "Start a program as several processes of one mesh, here or on several machines", run);
+        line.add<run_command>("run", "Start a program as several processes of one mesh, here or on several machines", run_job_command);
     command.footer(std::string("The program and its arguments follow the options: peerd run -n 4 ./app --its options\n") + run_help);
     command.prefix_command();
     for (const run_option& each : run_options) add_run_option(command, each, options.job);
     across_options& across = options.across;
     across.mesh.address.clear();
-    command
-        .add_option("--address", across.mesh.address,
-                    "Run on the machines of this member's mesh; --key-file is that mesh's key, and the job gets a new one")
-        ->type_name("HOST:PORT")
+    add_value(command, "--address", "HOST:PORT", across.mesh.address,
+              "Run on the machines of this member's mesh; --key-file is that mesh's key, and the job gets a new one")
         ->transform(as_address());
-    command
-        .add_option("--env", across.environment,
-                    "Environment variable, with --address and no --env-file only for remote peers; NAME alone copies the local "
-                    "value; may be repeated")
-        ->type_name("NAME=VALUE")
-        ->check(check_by(variable_name))
-        ->allow_extra_args(false);
+    add_list(command, "--env", "NAME=VALUE", across.environment,
+             "Environment variable, with --address and no --env-file only for remote peers; NAME alone copies the local "
+             "value; may be repeated")
+        ->check(check_by(variable_name));
     add_env_file_option(command, across.environment);
-    add_ranks_per_host_option(command, [&across](unsigned count) { across.ranks_per_host = count; })->needs("--address");
+    add_ranks_per_host_option(command, across.ranks_per_host)->needs("--address");
     add_bundle_options(command, across.bundle);
     for (const char* const name : {"--files", "--working-dir", "--exclude", "--host-dir"}) command.get_option(name)->needs("--address");
     add_certificate_options(command, across.mesh);

@@ -26,12 +26,8 @@ struct schedule_options : client::schedule_request {
     bool accepts_all_starts = false;
 };
 
-std::string firing_text(std::time_t firing) {
-    std::tm parts{};
-    gmtime_r(&firing, &parts);
-    char text[64];
-    return {text, std::strftime(text, sizeof text, "%Y-%m-%dT%H:%MZ", &parts)};
-}
+/// Returns "2026-03-29T01:00Z".
+std::string firing_text(std::int64_t firing) { return utc_time_of(firing).substr(0, 16) + "Z"; }
 
 template <class Policy>
 void add_policy_option(CLI::App& command, const char* name, Policy& policy, const std::vector<std::string>& names, const char* help) {
@@ -90,6 +86,13 @@ int run_schedule_now(const schedule_options& options) {
         false);
 }
 
+template <bool Pauses>
+int run_schedule_pause(const schedule_options& options) {
+    observer looking(options.job.mesh, "peerd-schedule");
+    client::set_schedule_paused(looking, options.name, Pauses);
+    return worked;
+}
+
 int run_schedule_remove(const schedule_options& options) {
     observer looking(options.job.mesh, "peerd-schedule");
     client::delete_schedule(looking, options.name);
@@ -118,16 +121,13 @@ nlohmann::json result_json(const schedule_summary& schedule) {
 }
 
 void add_request_options(CLI::App& command, client::schedule_request& request) {
-    command.add_option("--name", request.name, "Name, with which the ids of its jobs begin")
-        ->type_name("NAME")
+    add_value(command, "--name", "NAME", request.name, "Name, with which the ids of its jobs begin")
         ->required()
         ->check(check_by(check_record_name));
-    command
-        .add_option("--cron", request.rule.cron,
-                    "Minute, hour, day of month, month and weekday, e.g. '30 2 * * *'; a new schedule needs it")
-        ->type_name("EXPRESSION")
+    add_value(command, "--cron", "EXPRESSION", request.rule.cron,
+              "Minute, hour, day of month, month and weekday, e.g. '30 2 * * *'; a new schedule needs it")
         ->check(check_by([](const std::string& text) { return cron_expression(text); }));
-    command.add_option("--zone", request.rule.zone, "Time zone, e.g. Europe/Berlin")->type_name("NAME")->capture_default_str();
+    add_value(command, "--zone", "NAME", request.rule.zone, "Time zone, e.g. Europe/Berlin")->capture_default_str();
     add_policy_option(command, "--missed", request.rule.missed, missed_policy_names,
                       "After downtime, run the latest missed firing once, or none");
     add_policy_option(command, "--overlap", request.rule.overlap, overlap_policy_names,
@@ -138,10 +138,9 @@ void add_request_options(CLI::App& command, client::schedule_request& request) {
 }
 
 void add_schedules(command_line& line) {
-    CLI::App& group = *line.app.add_subcommand("schedule", "Submit jobs at the times of a cron expression");
-    group.require_subcommand(1);
-    const auto run_add = [&group](const schedule_options& options) { return run_schedule_add(options, *group.get_subcommand("add")); };
-    auto [add, added] = line.add<schedule_options>(group, "add", "Add or update a schedule; the program follows the options", run_add);
+    CLI::App& group = line.add_group("schedule", "Submit jobs at the times of a cron expression");
+    auto [add, added] =
+        line.add<schedule_options>(group, "add", "Add or update a schedule; the program follows the options", run_schedule_add);
     add_request_options(add, added);
     add_dry_run_option(add, added.is_dry_run);
     add_mesh_options(add, added.job.mesh);
@@ -149,29 +148,22 @@ void add_schedules(command_line& line) {
     auto [list, listed] = line.add<mesh_options>(group, "list", "List the schedules", run_schedule_list);
     add_mesh_options(list, listed, "a JSON array");
 
-    auto [run, started] = line.add<schedule_options>(group, "run", "Submit a schedule's job now, and print its output", run_schedule_now);
-    run.add_option("name", started.name, "Name of the schedule")->required()->check(check_by(check_record_name));
+    const auto add_named = [&](const char* name, const char* help, int (*run)(const schedule_options&)) {
+        const auto named = line.add<schedule_options>(group, name, help, run);
+        named.syntax.add_option("name", named.options.name, "Name of the schedule")->required()->check(check_by(check_record_name));
+        return named;
+    };
+    auto [run, started] = add_named("run", "Submit a schedule's job now, and print its output", run_schedule_now);
     run.add_flag("-d,--detach", started.detaches, "Print the job's id and return once it is recorded");
     run.add_flag("--force", started.is_forced, "Run it even if its previous job has not ended");
     add_all_starts_option(run, started.accepts_all_starts);
     add_mesh_options(run, started.job.mesh);
 
-    for (const bool pauses : {true, false}) {
-        const auto change = [pauses](const schedule_options& options) {
-            observer looking(options.job.mesh, "peerd-schedule");
-            client::set_schedule_paused(looking, options.name, pauses);
-            return static_cast<int>(worked);
-        };
-        auto [command, chosen] = line.add<schedule_options>(
-            group, pauses ? "pause" : "resume",
-            pauses ? "Keep a schedule from firing; its running jobs go on" : "Let a paused schedule fire again, from now on", change);
-        command.add_option("name", chosen.name, "Name of the schedule")->required()->check(check_by(check_record_name));
+    for (const auto& [command, chosen] :
+         {add_named("pause", "Keep a schedule from firing; its running jobs go on", run_schedule_pause<true>),
+          add_named("resume", "Let a paused schedule fire again, from now on", run_schedule_pause<false>),
+          add_named("remove", "Remove a schedule; its running jobs go on", run_schedule_remove)})
         add_mesh_options(command, chosen.job.mesh);
-    }
-
-    auto [remove, removed] = line.add<schedule_options>(group, "remove", "Remove a schedule; its running jobs go on", run_schedule_remove);
-    remove.add_option("name", removed.name, "Name of the schedule")->required()->check(check_by(check_record_name));
-    add_mesh_options(remove, removed.job.mesh);
 }
 
 }  // namespace peerd

@@ -65,8 +65,7 @@ int run_secret_remove(const secret_options& options) {
 }  // namespace
 
 void add_secrets(command_line& line) {
-    CLI::App& group = *line.app.add_subcommand("secret", "Manage the encrypted secrets of jobs and apps");
-    group.require_subcommand(1);
+    CLI::App& group = line.add_group("secret", "Manage the encrypted secrets of jobs and apps");
     for (const auto& [command, options] :
          {line.add<secret_options>(group, "set", "Store standard input, without a final line end, as a secret", run_secret_set),
           line.add<secret_options>(group, "remove", "Remove a secret; running processes keep it", run_secret_remove)}) {

@@ -56,14 +56,8 @@ std::string own_network_address() {
 
 /// Shows that the daemon can listen there before anything is kept, and chooses the port for 0.
 std::string fix_own_address(const std::string& address) {
-    std::string host = host_in(address);
-    std::erase_if(host, [](char c) { return c == '[' || c == ']'; });
-    addrinfo hints{};
-    hints.ai_socktype = SOCK_STREAM;
-    addrinfo* first = nullptr;
-    if (const int error = getaddrinfo(host.c_str(), address.substr(address.rfind(':') + 1).c_str(), &hints, &first); error != 0)
-        throw std::runtime_error("cannot listen on " + address + ": " + gai_strerror(error));
-    const std::unique_ptr<addrinfo, void (*)(addrinfo*)> found(first, freeaddrinfo);
+    const auto [first, error] = resolved_address(address);
+    if (!first) throw std::runtime_error("cannot listen on " + address + ": " + gai_strerror(error));
     const descriptor probe(socket(first->ai_family, SOCK_STREAM | SOCK_CLOEXEC, 0));
     const int yes = 1;
     setsockopt(probe.get(), SOL_SOCKET, SO_REUSEADDR, &yes, sizeof yes);
@@ -236,7 +230,7 @@ struct invite_options {
 };
 
 int run_invite(const invite_options& options) {
-    if (options.people.empty() && options.machines == 0) throw start_failure{"name the people to invite, or give --machines N", misused};
+    if (options.people.empty() && options.machines == 0) throw_misuse("name the people to invite, or give --machines N");
     observer looking(options.mesh, "peerd-invite");
     const covey::peer_id daemon = find_authority(looking);
     std::vector<std::string> names = options.people;
@@ -253,8 +247,7 @@ int run_invite(const invite_options& options) {
 command_line::command<setup_options> add_daemon_command(command_line& line, const char* name, const char* help,
                                                         int (*run)(const setup_options&, const CLI::App&),
                                                         std::vector<std::string> left_out) {
-    const auto added = line.add<setup_options>(
-        name, help, [&line, name, run](const setup_options& options) { return run(options, *line.app.get_subcommand(name)); });
+    const auto added = line.add<setup_options>(name, help, run);
     CLI::App& command = added.syntax;
     add_up_options(command, added.options.up);
     left_out.insert(left_out.end(), {"--join", "--key-file", "--certificate", "--private-key", "--authority", "--secrets-key",
@@ -274,10 +267,7 @@ void add_setup(command_line& line) {
     const char* const which = "From `peerd invite`; - reads it from standard input";
     auto [init, first] =
         add_daemon_command(line, "init", "Create a cluster, print invitations, and run its first daemon", run_init, {"--worker"});
-    init.add_option("--machines", first.machines, "Invitations to print for further machines")
-        ->type_name("N")
-        ->check(CLI::Range(0, 100))
-        ->capture_default_str();
+    add_count(init, "--machines", first.machines, "Invitations to print for further machines", 0, 100)->capture_default_str();
     auto [join, further] = add_daemon_command(line, "join", "Add this machine to a cluster, and run its daemon", run_join, {"--cluster"});
     join.add_option("INVITATION", further.invitation, which)->required();
 
@@ -287,7 +277,7 @@ void add_setup(command_line& line) {
     auto [invite, wanted] = line.add<invite_options>("invite", "Print one-time invitations for people or machines", run_invite);
     invite.add_option("NAME", wanted.people, "Names of the people")->check(check_by(check_user_name));
     invite.add_flag("--admin", wanted.are_administrators, "Make them administrators instead of users");
-    invite.add_option("--machines", wanted.machines, "Number of machines")->type_name("N")->check(CLI::Range(1, 1000));
+    add_count(invite, "--machines", wanted.machines, "Number of machines", 1, 1000);
     add_seconds(invite, "--valid-for", wanted.lifetime_s, "Time after which they expire", {1U, max_invitation_s});
     add_mesh_options(invite, wanted.mesh, "one object per line");
 }

@@ -21,10 +21,10 @@ namespace {
 struct sharing_options {
     mesh_options mesh;
     std::string name;
-    std::vector<std::string> users;
+    std::vector<std::string> users, names;
     quota limits;
     unsigned count = 100;
-    bool is_forced = false, allows_writes = false;
+    bool is_forced = false, allows_writes = false, takes_all = false;
 };
 
 /// One command's connection to a daemon with the records.
@@ -74,8 +74,7 @@ int run_remove_account(const sharing_options& options) {
 }
 
 int run_quota_set(const sharing_options& options) {
-    if (options.limits.is_unlimited())
-        throw start_failure{"give --cpus, --gpus or --memory-mib; `peerd quota remove` lifts a quota", misused};
+    if (options.limits.is_unlimited()) throw_misuse("give --cpus, --gpus or --memory-mib; `peerd quota remove` lifts a quota");
     records_client client(options.mesh);
     client.ask(set_quota, options.name, options.limits);
     client.warn_if_unknown(options.name);
@@ -91,27 +90,15 @@ int run_quota_remove(const sharing_options& options) {
 }
 
 int run_quota_list(const sharing_options& options) {
-    result_table all({"OWNER", "CPUS", "GPUS", "MEMORY-MIB"});
-    for (const auto& [owner, each] : records_client(options.mesh).ask(list_quotas)) {
-        all.rows.push_back({printable(owner)});
-        all.objects.push_back({{"owner", owner}});
-        for (const auto& [key, limit] :
-             {std::pair("cpus", each.cpus), std::pair("gpus", each.gpus), std::pair("memory_mib", each.memory_mib)}) {
-            all.rows.back().push_back(limit ? std::to_string(*limit) : "-");
-            all.objects.back()[key] = limit ? nlohmann::json(*limit) : nlohmann::json();
-        }
-    }
-    all.print(options.mesh.json);
+    const auto value = [](const std::optional<std::uint32_t>& limit) { return limit ? nlohmann::json(*limit) : nlohmann::json(); };
+    nlohmann::json all = nlohmann::json::array();
+    for (const auto& [owner, each] : records_client(options.mesh).ask(list_quotas))
+        all.push_back({{"owner", owner}, {"cpus", value(each.cpus)}, {"gpus", value(each.gpus)}, {"memory_mib", value(each.memory_mib)}});
+    print_listing(all, {"owner", "cpus", "gpus", "memory_mib"}, options.mesh.json);
     return worked;
 }
 
-struct confirm_options {
-    mesh_options mesh;
-    std::vector<std::string> names;
-    bool takes_all = false;
-};
-
-int run_confirm(const confirm_options& options) {
+int run_confirm(const sharing_options& options) {
     observer looking(options.mesh, "peerd-confirm");
     const std::vector<std::string> lines =
         ask_daemon(looking, find_state_daemon(looking), std::chrono::minutes(5), confirm_restored, options.names, options.takes_all);
@@ -151,16 +138,15 @@ int run_audit(const sharing_options& options) {
 }
 
 void print_shares(records_client& client, shared_kind kind, const sharing_options& options) {
-    result_table all({"NAME", "USER", "ACCESS"});
+    nlohmann::json all = nlohmann::json::array();
     for (const auto& [name, grants] : client.ask(list_shares, kind)) {
         for (const auto& [user, granted] : grants) {
             if (!options.name.empty() && name != options.name) continue;
             const char* const access = kind == shared_kind::secret ? "use" : granted == share_access::write ? "write" : "read";
-            all.rows.push_back({printable(name), user, access});
-            all.objects.push_back({{"name", name}, {"user", user}, {"access", access}});
+            all.push_back({{"name", name}, {"user", user}, {"access", access}});
         }
     }
-    all.print(options.mesh.json);
+    print_listing(all, {"name", "user", "access"}, options.mesh.json);
 }
 
 int run_share(const sharing_options& options, shared_kind kind) {
@@ -206,16 +192,13 @@ void add_accounts(command_line& line) {
 }
 
 void add_quotas(command_line& line) {
-    CLI::App& group = *line.app.add_subcommand("quota", "Limit what the running jobs and apps of one owner reserve")->require_subcommand(1);
+    CLI::App& group = line.add_group("quota", "Limit what the running jobs and apps of one owner reserve");
     const char* const whose = "The owner, or `everyone` for each user without a quota";
     auto [set, wanted] = line.add<sharing_options>(group, "set", "Set or replace a quota", run_quota_set);
     set.add_option("NAME", wanted.name, whose)->required();
-    const auto add_limit = [&command = set](const char* name, std::optional<std::uint32_t>& limit, const char* help) {
-        return command.add_option_function<std::uint32_t>(name, [&limit](std::uint32_t value) { limit = value; }, help)->type_name("N");
-    };
-    add_limit("--cpus", wanted.limits.cpus, "CPUs; a process that reserves none counts as one");
-    add_limit("--gpus", wanted.limits.gpus, "GPUs");
-    add_limit("--memory-mib", wanted.limits.memory_mib, "Memory, which each job must then reserve")->transform(as_mib());
+    add_value(set, "--cpus", "N", wanted.limits.cpus, "CPUs; a process that reserves none counts as one");
+    add_value(set, "--gpus", "N", wanted.limits.gpus, "GPUs");
+    add_value(set, "--memory-mib", "N", wanted.limits.memory_mib, "Memory, which each job must then reserve")->transform(as_mib());
     add_mesh_options(set, wanted.mesh);
     auto [remove, removed] = line.add<sharing_options>(group, "remove", "Lift a quota", run_quota_remove);
     remove.add_option("NAME", removed.name, whose)->required();
@@ -225,14 +208,14 @@ void add_quotas(command_line& line) {
 }
 
 void add_audit(command_line& line) {
-    auto [confirm, chosen] = line.add<confirm_options>(
+    auto [confirm, chosen] = line.add<sharing_options>(
         "confirm", "List or confirm the secrets, shares and retentions that a restore has suspended", run_confirm);
     CLI::Option* const names = confirm.add_option("NAME", chosen.names, "A secret or a volume");
     confirm.add_flag("--all", chosen.takes_all, "Confirm all")->excludes(names);
     add_mesh_options(confirm, chosen.mesh);
 
     auto [command, options] = line.add<sharing_options>("audit", "List who has changed what, the latest last", run_audit);
-    add_value(command, "--tail", "N", options.count, "Number of entries")->check(CLI::Range(1, 100'000))->capture_default_str();
+    add_count(command, "--tail", options.count, "Number of entries", 1, 100'000)->capture_default_str();
     add_mesh_options(command, options.mesh, "an array");
 }
 

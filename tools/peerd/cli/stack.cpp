@@ -145,7 +145,7 @@ void add_stack(command_line& line) {
     auto [command, options] =
         line.add<stack_options>("stack", "Show what every worker of every job is running, and for how long", run_stack);
     command.footer("Without --address or COVEY_ADDRESS it also shows the jobs that you have started on this machine with `peerd run`.");
-    command.add_option("--pid", options.pid, "Only the job of this `peerd run` process")->check(CLI::PositiveNumber)->type_name("PID");
+    add_value(command, "--pid", "PID", options.pid, "Only the job of this `peerd run` process")->check(CLI::PositiveNumber);
     add_view_options(command, options.view);
     add_json_option(command, options.view.mesh.json, "an array");
 }

@@ -4,9 +4,7 @@
 #include <peerd/apps/stored_formats.hpp>
 #include <peerd/attach/held_job.hpp>
 #include <peerd/attach/terminal_client.hpp>
-#include <peerd/cli/command_line.hpp>
 #include <peerd/cli/json_results.hpp>
-#include <peerd/cli/late_options.hpp>
 #include <peerd/common/text.hpp>
 #include <peerd/hosting/rank_spread.hpp>
 #include <peerd/jobs/job_arrays.hpp>
@@ -119,45 +117,35 @@ void check_task_numbers(const std::string& text) {
 
 void add_array_options(CLI::App& command, submit_options& options) {
     array_settings& array = options.spec.settings.array;
-    const auto set_tasks = [&array](const std::string& text) { array.tasks = text; };
-    CLI::Option* const numbers =
-        command
-            .add_option_function<std::string>(
-                "--array", set_tasks,
-                "Run it once for each number, such as 1-100, which replaces {task} in its arguments, --env and --output")
-            ->type_name("NUMBERS")
-            ->check(check_by(check_task_numbers));
-    CLI::Option* const lines =
-        command
-            .add_option("--each-line", options.lines_file,
-                        "Run it once for each line, which replaces {line} or is the last argument; - reads standard input")
-            ->type_name("FILE")
-            ->excludes(numbers);
-    for (CLI::Option* const each : {numbers, lines}) each->excludes("--peers", "--max-peers", "--ranks");
-    const auto set_limit = [&array](unsigned count) { array.parallel = count; };
-    command.add_option_function<unsigned>("--parallel", set_limit, "Most tasks of an array that run at a time")
-        ->type_name("N")
-        ->check(CLI::Range(1, 1000));
-    const auto set_failures = [&array](unsigned count) { array.max_failures = count; };
-    command.add_option_function<unsigned>("--max-failures", set_failures, "End an array when so many of its tasks have failed")
-        ->type_name("N")
-        ->check(CLI::Range(1, 1'000'000));
+    add_value(command, "--array", "NUMBERS", array.tasks,
+              "Run it once for each number, such as 1-100, which replaces {task} in its arguments, --env and --output")
+        ->check(check_by(check_task_numbers))
+        ->excludes("--peers", "--max-peers", "--ranks");
+    add_value(command, "--each-line", "FILE", options.lines_file,
+              "Run it once for each line, which replaces {line} or is the last argument; - reads standard input")
+        ->excludes("--array", "--peers", "--max-peers", "--ranks");
+    add_count(command, "--parallel", array.parallel, "Most tasks of an array that run at a time", 1, 1000);
+    add_count(command, "--max-failures", array.max_failures, "End an array when so many of its tasks have failed", 1, 1'000'000);
 }
 
 CLI::Option* add_job_count(CLI::App& command, const char* name, std::uint32_t& value, const char* help, unsigned min, unsigned max) {
-    return command.add_option(name, value, help)->check(CLI::Range(min, max))->type_name("N")->capture_default_str();
+    return add_count(command, name, value, help, min, max)->capture_default_str();
 }
 
-CLI::Option* add_list(CLI::App& command, const char* name, std::vector<std::string>& values, const char* help, const char* type) {
-    return command.add_option(name, values, help)->type_name(type)->allow_extra_args(false);
-}
-
-void add_duration(CLI::App& command, const char* name, setting& value, const char* help, unsigned min) {
-    const auto keep = [&value](unsigned seconds) { value = seconds; };
-    command.add_option_function<unsigned>(name, keep, help)
-        ->type_name("DURATION")
-        ->transform(as_seconds())
-        ->check(CLI::Range(min, 1U << 30));
+/// Finds options that were probably meant for peerd, but follow the program.
+/// The program may have an option of the same name, so this only warns, and not about words after "--".
+void warn_of_late_options(const CLI::App& command) {
+    std::set<std::string> skipped{"--help", "--host", "--json", "--model", "--output"};  // most often the program's own
+    for (const std::string& word : command.remaining()) {
+        if (word == "--") return;
+        const std::string name = word.substr(0, word.find('='));
+        const CLI::Option* const option = name.starts_with("--") ? command.get_option_no_throw(name) : nullptr;
+        if (option == nullptr || (option->count() != 0 && option->get_items_expected_max() <= 1) || !skipped.insert(name).second) continue;
+        std::fprintf(stderr,
+                     "peerd: warning: %s follows the program, so the program gets it and peerd does not; move it before the program, "
+                     "or put -- before the program if it is the program's own\n",
+                     name.c_str());
+    }
 }
 
 struct wait_command {
@@ -203,8 +191,7 @@ void refuse_option_of_others(const CLI::App& command) {
                                                      {"deploy", "an app's replicas are started, replaced and ended as its requests need"}};
     for (const char* const other : {"submit", "run", "deploy"}) {
         if (others.app.get_subcommand(other)->get_option_no_throw(name) != nullptr && reasons.contains(command.get_name()))
-            throw start_failure{name + " is an option of `peerd " + other + "`, and not of this command: " + reasons.at(command.get_name()),
-                                misused};
+            throw_misuse(name + " is an option of `peerd " + other + "`, and not of this command: " + reasons.at(command.get_name()));
     }
 }
 
@@ -265,17 +252,8 @@ int report_dry_run(const sent_items& sent, bool json) {
     return worked;
 }
 
-CLI::Option* add_ranks_per_host_option(CLI::App& command, const std::function<void(unsigned)>& keep) {
-    return command.add_option_function<unsigned>("--ranks-per-host", keep, "Put exactly so many ranks on each daemon that gets any")
-        ->type_name("N")
-        ->check(CLI::Range(1U, max_ranks))
-        ->needs("--ranks");
-}
-
 void add_secret_option(CLI::App& command, std::vector<std::string>& names) {
-    command.add_option("--secret", names, "Secret to pass as the environment variable of that name; may be repeated")
-        ->type_name("NAME")
-        ->allow_extra_args(false)
+    add_list(command, "--secret", "NAME", names, "Secret to pass as the environment variable of that name; may be repeated")
         ->check(check_by(check_secret_name))
         ->check(check_by(check_job_variable));
 }
@@ -285,15 +263,12 @@ void add_queue_options(CLI::App& command, submit_options& options) {
     add_job_count(command, "--cpus", spec.needs.cpus, "CPUs to reserve for each process", 0, 1024);
     add_job_count(command, "--gpus", spec.needs.gpus, "GPUs for each process, which no other submitted job gets", 0, 1024);
     add_job_count(command, "--memory-mib", spec.needs.memory_mib, "Memory to reserve for each process", 0, 1u << 30)->transform(as_mib());
-    add_list(command, "--resource", options.resources, "Custom resource for each process; may be repeated", "NAME=COUNT")
-        ->check(check_by([](const std::string& text) { covey::peer_config().add_resource(text); }));
-    add_list(command, "--where", options.where, "Label that its daemons must have; may be repeated", "NAME=VALUE")
-        ->check(check_by([](const std::string& text) { covey::peer_config().add_label(text); }));
-    command.add_option("--priority", spec.priority, "Queued jobs with a higher priority start first")
-        ->type_name("N")
-        ->capture_default_str();
+    add_list(command, "--resource", "NAME=COUNT", options.resources, "Custom resource for each process; may be repeated")
+        ->check(check_resource);
+    add_list(command, "--where", "NAME=VALUE", options.where, "Label that its daemons must have; may be repeated")->check(check_label);
+    add_value(command, "--priority", "N", spec.priority, "Queued jobs with a higher priority start first")->capture_default_str();
     add_duration(command, "--time-limit", spec.settings.time_limit_s, "Stop each start after this time; it then fails with exit code 124",
-                 1);
+                 1, 1U << 30);
     add_secret_option(command, options.secrets);
     add_volume_options(command, spec.settings);
 }
@@ -302,11 +277,8 @@ void add_submit_options(CLI::App& command, submit_options& options) {
     job_spec& spec = options.spec;
     command.prefix_command();
     add_job_count(command, "-n,--peers", spec.peers, "Number of processes, spread over the daemons", 1, 1024);
-    command
-        .add_option("--max-peers", options.max_peers,
-                    "While work waits in the job, add workers on further daemons, up to so many processes")
-        ->check(CLI::Range(1, 1024))
-        ->type_name("N");
+    add_count(command, "--max-peers", options.max_peers,
+              "While work waits in the job, add workers on further daemons, up to so many processes", 1, 1024);
     add_job_count(command, "--max-restarts", spec.max_restarts, "Restarts after the main process, a rank or a task has failed", 0, 1000000);
     add_job_count(command, "--requeues", spec.max_requeues, "Restarts after the daemon of the main process or of a rank was lost", 0,
                   1000000);
@@ -316,52 +288,42 @@ void add_submit_options(CLI::App& command, submit_options& options) {
                                           "Start so many copies of any program as torchrun does, and end all when one fails")
         ->type_name("N|MIN:MAX")
         ->check(check_by(parse_rank_range))
-        ->excludes("--peers")
-        ->excludes("--max-peers");
-    add_ranks_per_host_option(command, [&spec](unsigned count) { spec.settings.ranks_per_host = count; });
+        ->excludes("--peers", "--max-peers");
+    add_ranks_per_host_option(command, spec.settings.ranks_per_host);
     add_array_options(command, options);
     add_queue_options(command, options);
-    add_duration(command, "--stop-grace", spec.settings.stop_grace_s, "Time between SIGTERM and SIGKILL (default 3s)", 0);
-    add_list(command, "--env", options.environment, "Environment variable; NAME alone copies the local value; may be repeated",
-             "NAME=VALUE")
+    add_duration(command, "--stop-grace", spec.settings.stop_grace_s, "Time between SIGTERM and SIGKILL (default 3s)", 0, 1U << 30);
+    add_list(command, "--env", "NAME=VALUE", options.environment,
+             "Environment variable; NAME alone copies the local value; may be repeated")
         ->check(check_by(check_job_variable));
     add_env_file_option(command, options.environment);
     add_bundle_options(command, options.bundle);
 }
 
 void add_request_options(CLI::App& command, client::job_request& request) {
-    command.add_option("--id", request.job.spec.id, "The job's id; the same request attaches to it again (default: a random one)")
-        ->type_name("ID")
+    add_value(command, "--id", "ID", request.job.spec.id, "The job's id; the same request attaches to it again (default: a random one)")
         ->check(check_by(check_job_id));
     command
         .add_flag("--resume", request.resumes,
                   "If the job has ended without success, run it again with this program; options that are not given are kept")
         ->needs("--id");
     command.add_flag("--replace", request.job.replaces, "Drop the options that are not given again")->needs("--resume");
-    command
-        .add_option("--after", request.job.spec.settings.after,
-                    "Start only when that job has succeeded, and fail if it fails; may be repeated")
-        ->type_name("ID")
-        ->allow_extra_args(false)
+    add_list(command, "--after", "ID", request.job.spec.settings.after,
+             "Start only when that job has succeeded, and fail if it fails; may be repeated")
         ->check(check_by(check_job_id));
-    command
-        .add_option("--after-any", request.job.spec.settings.after_any, "Start only when that job has ended, in any way; may be repeated")
-        ->type_name("ID")
-        ->allow_extra_args(false)
+    add_list(command, "--after-any", "ID", request.job.spec.settings.after_any,
+             "Start only when that job has ended, in any way; may be repeated")
         ->check(check_by(check_job_id));
-    const auto set_after_each = [&array = request.job.spec.settings.array](const std::string& id) { array.after_each = id; };
-    command
-        .add_option_function<std::string>("--after-each", set_after_each,
-                                          "Start each task only when the task with its number in that array has succeeded")
-        ->type_name("ID")
+    add_value(command, "--after-each", "ID", request.job.spec.settings.array.after_each,
+              "Start each task only when the task with its number in that array has succeeded")
         ->check(check_by(check_job_id));
     add_submit_options(command, request.job);
     add_result_options(command, request.job.spec.settings);
 }
 
 void add_submit(command_line& line) {
-    const auto run = [&line](const submit_command& options) { return run_submit(options, *line.app.get_subcommand("submit")); };
-    auto [submit, job] = line.add<submit_command>("submit", "Run a program as a job that the daemons own (peerd up --state-dir)", run);
+    auto [submit, job] =
+        line.add<submit_command>("submit", "Run a program as a job that the daemons own (peerd up --state-dir)", run_submit);
     submit.footer(
         "The program and its arguments follow the options: peerd submit --id nightly --max-restarts 3 ./app --its options\n"
         "It prints the job's output and returns its exit code. Ctrl-C leaves the job running; `peerd stop ID` ends it.");

@@ -5,6 +5,7 @@
 #include <peerd/client/apps.hpp>
 #include <peerd/client/jobs.hpp>
 #include <peerd/client/schedules.hpp>
+#include <peerd/launch/ranks.hpp>
 
 #include <optional>
 #include <string>
@@ -17,8 +18,6 @@ void add_request_options(CLI::App& command, client::job_request& request);
 void add_request_options(CLI::App& command, client::schedule_request& request);
 void add_request_options(CLI::App& command, app_options& options);
 /// @}
-/// Returns the options with app_options::given.
-app_options with_given_options(app_options options, const CLI::App& command);
 
 /// Adds the options that describe a job. The program and its arguments remain; see `program_arguments`.
 void add_submit_options(CLI::App& command, submit_options& options);
@@ -31,7 +30,11 @@ void add_bundle_options(CLI::App& command, bundle_options& options);
 /// Returns the words after the options. They begin with entry_point_word if that is what the options ask for.
 std::vector<std::string> words_of_program(const CLI::App& command);
 /// Call it after --ranks has been added.
-CLI::Option* add_ranks_per_host_option(CLI::App& command, const std::function<void(unsigned)>& keep);
+CLI::Option* add_ranks_per_host_option(CLI::App& command, auto& count) {
+    return add_count(command, "--ranks-per-host", count, "Put exactly so many ranks on each daemon that gets any", 1, max_ranks)
+        ->needs("--ranks");
+}
+void add_gateway_options(CLI::App& command, gateway_settings& settings);
 /// Adds --secret.
 void add_secret_option(CLI::App& command, std::vector<std::string>& names);
 /// Adds --volume and --commit-every.

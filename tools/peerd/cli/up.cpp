@@ -26,17 +26,15 @@ void add_deploy_options(CLI::App& up, deploy_options& options) {
         "Accept jobs from `peerd run --address` and run them as this user. Clients need the key, or a certificate with the role deploy");
     add_value(up, "--programs", "DIRECTORY", options.directory,
               "Program cache directory (default: programs/ in --state-dir, or else ~/.cache/covey/programs)");
-    add_value(up, "--programs-mib", "N", options.directory_mib, "Program cache size; the least recently used are evicted")
+    add_count(up, "--programs-mib", options.directory_mib, "Program cache size; the least recently used are evicted", 1, 1u << 30)
         ->transform(as_mib())
-        ->check(CLI::Range(1u, 1u << 30))
         ->capture_default_str();
 }
 
 void add_state_options(CLI::App& up, state_options& options) {
     CLI::Option* const directory =
-        up.add_option("--state-dir", options.directory,
-                      "Keep this daemon's identity, records and logs here, and run submitted jobs; implies --deploy")
-            ->type_name("DIRECTORY");
+        add_value(up, "--state-dir", "DIRECTORY", options.directory,
+                  "Keep this daemon's identity, records and logs here, and run submitted jobs; implies --deploy");
     const auto add = [&](const char* name, auto& value, const char* help, const char* type) {
         return up.add_option(name, value, help)->type_name(type)->needs(directory);
     };
@@ -100,10 +98,10 @@ void add_up_options(CLI::App& command, up_options& up) {
     add_value(command, "--name", "NAME", up.peer.name, "Display name");
     add_value(command, "--label", "NAME=VALUE", up.labels, "Placement label; may be repeated", "COVEY_LABELS")
         ->delimiter(',')
-        ->check(check_by([](const std::string& text) { covey::peer_config().add_label(text); }));
+        ->check(check_label);
     add_value(command, "--resource", "NAME=COUNT", up.resources, "Custom resource and its count; may be repeated", "COVEY_RESOURCES")
         ->delimiter(',')
-        ->check(check_by([](const std::string& text) { covey::peer_config().add_resource(text); }));
+        ->check(check_resource);
     add_value(command, "--gpus", "N", up.gpus, "GPUs to offer", "COVEY_GPUS")->check(CLI::Range(0, 65535));
     add_value(command, "--memory-mib", "N", up.peer.memory_mib, "Memory to offer", "COVEY_MEMORY_MIB")->transform(as_mib());
     add_value(command, "--profile", "PROFILE", up.peer.profile, "Membership timing (default: local on loopback, else lan)", "COVEY_PROFILE")
@@ -142,8 +140,8 @@ void add_up_options(CLI::App& command, up_options& up) {
 }
 
 void add_up(command_line& line) {
-    const auto run = [&line](const up_options& options) {
-        return run_up(with_scaling_defaults(options, line.app.get_subcommand("up")->count("--bind") != 0));
+    const auto run = [](const up_options& options, const CLI::App& command) {
+        return run_up(with_scaling_defaults(options, command.count("--bind") != 0));
     };
     auto [command, up] = line.add<up_options>("up", "Run this machine's daemon, a seed of the mesh, until SIGINT or SIGTERM", run);
     command.footer("After `peerd init` or `peerd join`, it needs no options: the state directory remembers them.");

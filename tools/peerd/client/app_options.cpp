@@ -22,7 +22,8 @@ std::string secret_variable(const std::string& name) { return without_owner(name
 /// Takes each previous setting, and keeps it unless the command names or unsets it.
 class setting_carrier {
 public:
-    explicit setting_carrier(const app_options& options) : m_named(options.given), m_unset(options.unset.begin(), options.unset.end()) {}
+    explicit setting_carrier(const app_options& options)
+        : m_named(options.job.given), m_unset(options.unset.begin(), options.unset.end()) {}
 
     /// Returns false if the command unsets the option, or that entry of it.
     bool keeps(const std::string& option, const std::string& entry = {}) {
@@ -81,7 +82,7 @@ void carry_replica_options(setting_carrier& carry, app_options& options, const r
     replica_options& now = options.replicas;
     carry.value("--min", now.min, before.min);
     carry.value("--max", now.max, before.max);
-    if (!options.given.contains("--max")) now.max = std::max(now.max, now.min);
+    if (!options.job.given.contains("--max")) now.max = std::max(now.max, now.min);
     // The first --max-requests replaces the default of this option.
     const bool is_default = before.max_requests == 0 && before.concurrency == replica_options().concurrency;
     carry.value("--concurrency", now.concurrency, is_default ? now.concurrency : before.concurrency);
@@ -132,7 +133,7 @@ void carry_secrets(setting_carrier& carry, app_options& options, const app_versi
 /// Some variables are copied from the command's own without being named. Those of an --env-file are one setting.
 void carry_variables(setting_carrier& carry, app_options& options, std::vector<std::string> before, std::vector<std::string> of_file) {
     const auto is_of_file = [&of_file](const std::string& each) { return std::ranges::count(of_file, name_before_sign(each)) != 0; };
-    if (!carry.keeps("--env-file") || options.given.contains("--env-file")) {
+    if (!carry.keeps("--env-file") || options.job.given.contains("--env-file")) {
         std::erase_if(before, is_of_file);
     } else {
         for (const std::string& each : options.job.environment) std::erase(of_file, name_before_sign(each));

@@ -9,7 +9,7 @@
 namespace peerd {
 
 struct app_options {
-    submit_options job;  // only the mesh, the environment, the bundle, labels and resources
+    submit_options job;  // only the mesh, the environment, the bundle, labels, resources and the names of the given options
     std::string name;
     std::string listen;
     std::vector<std::string> machines;  // "NAME" or "NAME=IP:PORT"
@@ -20,8 +20,7 @@ struct app_options {
     bool allow_unauthenticated = false;
     std::vector<std::string> unset;  // "OPTION", "OPTION=ENTRY" or "all"
     std::vector<std::string> argv;
-    std::set<std::string> given;  // the options that do not just have their defaults, such as "--max"
-    std::string interpreter;      // a program that its image must have; may be empty
+    std::string interpreter;  // a program that its image must have; may be empty
 };
 
 /// Adds the settings of the previous version that the command neither names nor unsets. `gateways`: how many the app will have. Throws

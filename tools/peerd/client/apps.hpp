@@ -24,11 +24,7 @@ struct deployment {
     app_view now;
     data_losses losses;  ///< of the replicas that it has replaced
 };
-struct deploy_hooks {
-    /// Is called, from any thread, before an app is changed. May be empty, and may throw.
-    std::function<void(const std::string& name)> before_roll{};
-};
-deployment deploy(observer& looking, const app_options& options, const deploy_hooks& hooks);
+deployment deploy(observer& looking, const app_options& options);
 /// Throws what `deploy` would before it starts a replica, and changes nothing. Returns what it would send.
 sent_items check(observer& looking, const app_options& options);
 deployment roll_back(observer& looking, const std::string& name, rollback_kind kind);
@@ -41,7 +37,9 @@ struct app_outcome {
     std::optional<failure_report> failure;  ///< if it is `deployed`, that of undoing it
     std::optional<sent_items> sent;         ///< after a dry run
 };
+/// Is called with the name of an app, from any thread, before that is changed. May be empty, and may throw.
+using roll_hook = std::function<void(const std::string&)>;
 /// Checks all before it changes one, and takes the others back if one does not start. The outcomes are in the same order.
-std::vector<app_outcome> deploy_all(observer& looking, std::vector<app_options> all, const deploy_hooks& hooks, bool is_dry_run);
+std::vector<app_outcome> deploy_all(observer& looking, std::vector<app_options> all, const roll_hook& before_roll, bool is_dry_run);
 
 }  // namespace peerd::client

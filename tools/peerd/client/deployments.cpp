@@ -72,19 +72,20 @@ deployment roll(app_directory& mesh, covey::peer_id daemon, const app_request& r
 }
 
 /// Fills in what follows from the options that were given.
-void complete_options(app_options& options) {
+app_options with_implied_options(app_options options) {
     replica_options& replicas = options.replicas;
     job_settings& settings = options.job.spec.settings;
-    if (!options.given.contains("--max")) replicas.max = std::max(replicas.min, 1U);
-    if (!options.given.contains("--concurrency") && replicas.max_requests != 0) replicas.concurrency = replicas.max_requests;
-    if (options.given.contains("--drain-timeout")) settings.replica.drain_timeout_s = options.drain_timeout_s;
-    if (options.given.contains("--health-timeout")) settings.replica.health_timeout_s = replicas.health_timeout_s;
-    if (options.given.contains("--stop-grace")) settings.stop_grace_s = options.stop_grace_s;
+    if (!options.job.given.contains("--max")) replicas.max = std::max(replicas.min, 1U);
+    if (!options.job.given.contains("--concurrency") && replicas.max_requests != 0) replicas.concurrency = replicas.max_requests;
+    if (options.job.given.contains("--drain-timeout")) settings.replica.drain_timeout_s = options.drain_timeout_s;
+    if (options.job.given.contains("--health-timeout")) settings.replica.health_timeout_s = replicas.health_timeout_s;
+    if (options.job.given.contains("--stop-grace")) settings.stop_grace_s = options.stop_grace_s;
     if (std::optional<std::string>& own = settings.gateway.token_secret) {
         if (std::ranges::count(options.build.secrets, *own) == 0) options.build.secrets.push_back(*own);
         own = without_owner(*own);
         if (*own == token_secret) own.reset();
     }
+    return options;
 }
 
 /// Throws if the options do not fit together.
@@ -93,7 +94,7 @@ void check_deploy_options(const app_options& options) {
     const bool has_common_token = !find_token_secret(options.build.secrets).empty(), has_token = has_common_token || gateway.token_secret;
     const std::array<std::pair<bool, const char*>, 5> conflicts{
         {{options.replicas.max < options.replicas.min, "--max must be at least --min"},
-         {options.replicas.health == no_health_check && options.given.contains("--health-timeout"),
+         {options.replicas.health == no_health_check && options.job.given.contains("--health-timeout"),
           "--health-timeout has no effect with --health none; leave out one of them"},
          {!gateway.public_paths.empty() && !has_token,
           "--public has no effect without --secret COVEY_HTTP_TOKEN or --token-secret; leave it out, or --unset public"},
@@ -128,7 +129,7 @@ void warn_of_dropped_contents(const app_snapshot& before, const bundle_options& 
 class deployment_plan {
 public:
     deployment_plan(observer& looking, app_options options)
-        : m_options(completed(std::move(options))),
+        : m_options(with_implied_options(std::move(options))),
           m_given(m_options.job.spec.settings),
           m_mesh(looking),
           m_gateways(chosen_gateways(m_mesh, m_options)),
@@ -157,10 +158,7 @@ public:
 
     void send() { m_request = request_for(send_draft(m_mesh.looking, m_daemon, m_draft)); }
 
-    deployment start(const deploy_hooks& hooks) {
-        if (hooks.before_roll) hooks.before_roll(m_options.name);
-        return roll(m_mesh, m_daemon, m_request);
-    }
+    deployment start() { return roll(m_mesh, m_daemon, m_request); }
 
     app_outcome::fate undo() {
         const std::string& name = m_options.name;
@@ -175,11 +173,6 @@ public:
     }
 
 private:
-    static app_options completed(app_options options) {
-        complete_options(options);
-        return options;
-    }
-
     app_request request_for(job_spec spec) const {
         app_version version{m_options.build, m_options.replicas};
         version.build.program = spec.program;
@@ -257,10 +250,10 @@ bool step_all(std::vector<app_outcome>& outcomes, std::size_t max_threads, const
 
 }  // namespace
 
-deployment deploy(observer& looking, const app_options& options, const deploy_hooks& hooks) {
+deployment deploy(observer& looking, const app_options& options) {
     deployment_plan plan(looking, options);
     plan.send();
-    deployment done = plan.start(hooks);
+    deployment done = plan.start();
     warn_of_repeated_build(done.now.app);
     return done;
 }
@@ -277,7 +270,7 @@ deployment roll_back(observer& looking, const std::string& name, rollback_kind k
     return roll(mesh, gateway, {name, {}, {}, {}, false, {}, kind});
 }
 
-std::vector<app_outcome> deploy_all(observer& looking, std::vector<app_options> all, const deploy_hooks& hooks, bool is_dry_run) {
+std::vector<app_outcome> deploy_all(observer& looking, std::vector<app_options> all, const roll_hook& before_roll, bool is_dry_run) {
     constexpr std::size_t max_parallel_rolls = 8;
     std::vector<app_outcome> outcomes(all.size());
     std::vector<std::unique_ptr<deployment_plan>> plans;
@@ -290,7 +283,8 @@ std::vector<app_outcome> deploy_all(observer& looking, std::vector<app_options> 
         if (is_dry_run) outcomes[i].sent = plans[i]->contents();
     };
     const auto start = [&](std::size_t i) {
-        outcomes[i].result = plans[i]->start(hooks);
+        if (before_roll) before_roll(all[i].name);
+        outcomes[i].result = plans[i]->start();
         outcomes[i].state = app_outcome::fate::deployed;
     };
     if (!step_all(outcomes, 1, prepare)) return outcomes;
