@@ -309,11 +309,9 @@ def repeated():
 
 def own_port():
     start_daemon()
-    assert "own variable" not in deploy("--env", "Y={port}:${port}:{port}", script='port=5432; X=db:${port} exec "$@"')
+    deploy("--env", "Y={port}:${port}:{port}", script='port=5432; X=db:${port} exec "$@"')
     port, *values = returned(status_of("web")["url"], "{PORT},{X},{Y}").split(",")
     assert values == ["db:5432", port + ":${port}:" + port], values
-    assert "own variable" in deploy("--dry-run", script="port = 5432; print(f'{port}')")
-    assert "own variable" not in deploy("--dry-run", script="port={port}; serve --db-port=5432")
 
 
 def during_roll():

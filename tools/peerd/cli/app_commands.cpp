@@ -139,8 +139,7 @@ int run_app_list(const mesh_options& options) {
         const app_build& build = app.versions[0].build;
         all.rows.push_back({name, status.state, printable(machines), printable(url_of(app, shown_gateway(app, survey)) + selectors_of(app)),
                             std::to_string(build.number), printable(build.argv[0]), summary.empty() ? "-" : summary});
-        if (!options.json && !status.failure.empty())
-            std::fprintf(stderr, "peerd: app %s: %s\n", name.c_str(), printable(status.failure).c_str());
+        if (!options.json && !status.failure.empty()) tell_user("app ", name, ": ", status.failure);
         if (!options.json) print_app_warnings(name, survey);
     }
     warn_of_app_volumes(looking, apps);

@@ -60,7 +60,7 @@ mesh_options choose_mesh(const calls_options& options, bool has_address) {
     if (jobs.size() > 1) {
         std::string pids;
         for (const local_job& job : jobs) pids += " " + std::to_string(job.pid);
-        std::fprintf(stderr, "peerd: showing the job of process %d; --pid chooses one of%s\n", jobs.back().pid, pids.c_str());
+        tell_user("showing the job of process ", jobs.back().pid, "; --pid chooses one of", pids);
     }
     return jobs.back().mesh;
 }
@@ -116,7 +116,7 @@ int run_why(const view_options& options) {
             if (news != sample.news.end()) {
                 add_waits(all, job, m.what.name, news->waiting);
             } else {
-                std::fprintf(stderr, "peerd: job %s: %s does not answer\n", printable(job).c_str(), printable(m.what.name).c_str());
+                tell_user("job ", job, ": ", m.what.name, " does not answer");
             }
         }
     });
@@ -140,7 +140,6 @@ int run_trace(const view_options& options) {
     one_look look(options, "peerd-trace");
     std::vector<covey::span_list> all;
     look.for_each_job([&](const std::string& job, job_reader& reader, const mesh_sample& sample) {
-        const std::string shown = printable(job);
         bool has_spans = false;
         for (const member_record& m : sample.members) {
             try {
@@ -148,10 +147,10 @@ int run_trace(const view_options& options) {
                 all.back().name = m.what.name + " of job " + job;
                 has_spans = has_spans || !all.back().spans.empty();
             } catch (const std::exception& e) {
-                std::fprintf(stderr, "peerd: job %s: %s: %s\n", shown.c_str(), m.what.name.c_str(), printable(words_of(e)).c_str());
+                tell_user("job ", job, ": ", m.what.name, ": ", words_of(e));
             }
         }
-        if (!has_spans) std::fprintf(stderr, "peerd: job %s has recorded no spans; start it with COVEY_TRACE=FILE\n", shown.c_str());
+        if (!has_spans) tell_user("job ", job, " has recorded no spans; start it with COVEY_TRACE=FILE");
     });
     look.for_each_member([&all](covey::peer& self, const covey::member& m) { all.push_back(self.run(self.spans_of(m.id()))); });
     std::fputs(covey::chrome_trace(all).c_str(), stdout);

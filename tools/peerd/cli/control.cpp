@@ -81,7 +81,7 @@ std::optional<std::string> control_session::next_line() {
         if (ready <= 0) continue;
         const ssize_t count = read(m_input.get(), piece.data(), piece.size());
         const std::size_t searched = m_unread.size();
-        if (searched > max_request_bytes) std::fputs("peerd: a request has more than 64 MiB\n", stderr);
+        if (searched > max_request_bytes) tell_user("a request has more than 64 MiB");
         if (count <= 0 || searched > max_request_bytes) return std::nullopt;
         stop = m_unread.append(piece, 0, static_cast<std::size_t>(count)).find('\n', searched);
     }

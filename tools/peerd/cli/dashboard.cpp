@@ -10,6 +10,7 @@
 #include <covey/util/hex.hpp>
 
 #include <httplib.h>
+#include <openssl/crypto.h>
 
 #include <atomic>
 #include <cerrno>
@@ -81,10 +82,7 @@ bool is_named_by_us(const std::string& host) {
 /// Its time does not depend on how much of the token is right.
 bool has_token(const httplib::Request& request, const std::string& token) {
     const std::string given = request.get_header_value("Authorization"), expected = "Bearer " + token;
-    unsigned difference = given.size() == expected.size() ? 0 : 1;
-    for (std::size_t i = 0; i < std::min(given.size(), expected.size()); ++i)
-        difference |= static_cast<unsigned char>(given[i] ^ expected[i]);
-    return difference == 0;
+    return given.size() == expected.size() && CRYPTO_memcmp(given.data(), expected.data(), given.size()) == 0;
 }
 
 std::string whole_page() {
@@ -227,18 +225,16 @@ int run_dashboard(const dashboard_options& options) {
     std::printf("dashboard at http://%s/%s, metrics at http://%s/metrics\n", to_string(at).c_str(), fragment.c_str(),
                 to_string(at).c_str());
     if (!at.is_loopback() && !token.empty()) {
-        std::fputs("peerd: warning: the dashboard does not encrypt its token and data; use ssh -L on an untrusted network\n", stderr);
+        warn_user("the dashboard does not encrypt its token and data; use ssh -L on an untrusted network");
     } else if (!at.is_loopback()) {
-        std::fprintf(stderr,
-                     "peerd: warning: the dashboard has no password: anyone who reaches %s can see the mesh's machines, jobs and functions "
-                     "(read-only)\n",
-                     to_string(at).c_str());
+        warn_user("the dashboard has no password: anyone who reaches ", to_string(at),
+                  " can see the mesh's machines, jobs and functions (read-only)");
     }
     wait_for_stop_signal();
     const bool is_broken = has_ended;
     server.stop();
     serving.join();
-    if (is_broken) std::fprintf(stderr, "peerd: cannot accept connections at %s any more\n", to_string(at).c_str());
+    if (is_broken) tell_user("cannot accept connections at ", to_string(at), " any more");
     return is_broken ? 1 : 0;
 }
 

@@ -37,10 +37,10 @@ int run_exec(const exec_options& options, const CLI::App& command) {
     finder.find();
     std::unique_ptr<remote_channel> channel = looking.self().run(finder.open(std::move(request)));
     if (!channel) throw std::runtime_error("the job's process has ended");
-    if (!channel->opened.text.empty()) std::fprintf(stderr, "peerd: warning: %s\n", printable(channel->opened.text).c_str());
+    if (!channel->opened.text.empty()) warn_user(channel->opened.text);
     const std::optional<channel_item> end = use_channel(looking, std::move(channel), has_terminal);
     if (!end) throw std::runtime_error("the daemon has not said how the command has ended");
-    if (!end->text.empty()) std::fprintf(stderr, "peerd: %s\n", printable(end->text).c_str());
+    if (!end->text.empty()) tell_user(end->text);
     return exit_code_of(static_cast<int>(end->number));
 }
 
@@ -69,7 +69,7 @@ int run_forward(const forward_options& options) {
     finder.find();
     descriptor listener = listen_for_forwarding(options);
     const covey::endpoint local = local_endpoint(listener);
-    if (!local.is_loopback()) std::fputs("peerd: warning: everybody who reaches this address can use the port, without a login\n", stderr);
+    if (!local.is_loopback()) warn_user("everybody who reaches this address can use the port, without a login");
     if (options.mesh.json) {
         print_json({{"event", "forwarding"}, {"address", to_string(local)}}, -1);
     } else {

@@ -38,7 +38,7 @@ covey::task<bool> print_log(covey::member from, std::string job, bool follows, l
     } catch (const std::exception& e) {
         why = words_of(e);
     }
-    if (!why.empty()) std::fprintf(stderr, "peerd: %s: %s\n", from.name().c_str(), why.c_str());
+    if (!why.empty()) tell_user(from.name(), ": ", why);
     co_return is_known;
 }
 

@@ -195,7 +195,7 @@ void run_queue_list(storage_client& client, const storage_options& options) {
                 all.back()["items"] = items.size();
                 all.back()["hidden"] = std::count_if(items.begin(), items.end(), is_in_flight);
             } catch (const covey::storage::storage_error& e) {
-                std::fprintf(stderr, "peerd: warning: %s\n", printable(e.what()).c_str());
+                warn_user(e.what());
             }
         }
     }

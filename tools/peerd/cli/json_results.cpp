@@ -141,7 +141,7 @@ void print_failure(const failure_report& failure, bool json) {
 }
 
 void print_losses(const std::string& subject, const data_losses& losses) {
-    for (const data_loss& each : losses) std::fprintf(stderr, "peerd: warning: %s: %s\n", subject.c_str(), printable(each.cause).c_str());
+    for (const data_loss& each : losses) warn_user(subject, ": ", each.cause);
 }
 
 }  // namespace peerd

@@ -115,8 +115,7 @@ int run_keys(const mesh_options& options, key_operation what, const std::string&
     table_of(answers).print(options.json);
     const auto failed = std::count_if(answers.begin(), answers.end(), [](const member_keys& m) { return !m.failure.empty(); });
     if (failed > 0) {
-        std::fprintf(stderr, "peerd: %lld of %zu members failed for the reasons above; fix them and run the same command again\n",
-                     static_cast<long long>(failed), answers.size());
+        tell_user(failed, " of ", answers.size(), " members failed for the reasons above; fix them and run the same command again");
         return 1;
     }
     if (const std::string next = advice(change, key); !next.empty() && !options.json) std::puts(next.c_str());

@@ -2,8 +2,7 @@
 
 #include <peerd/access/accounts.hpp>
 #include <peerd/access/job_logins.hpp>
-#include <peerd/common/failure.hpp>
-#include <peerd/common/text.hpp>
+#include <peerd/client/requests.hpp>
 
 #include <covey/process/detail/image_files.hpp>
 #include <covey/util/files.hpp>
@@ -188,8 +187,7 @@ void avoid_absent_daemon(mesh_options& options) {
     if (std::erase(addresses, options.address) == 0) return;
     addresses.insert(addresses.begin(), options.address);
     options.address = first_answering(addresses);
-    if (options.address != addresses[0])
-        std::fprintf(stderr, "peerd: %s does not answer; using %s\n", addresses[0].c_str(), options.address.c_str());
+    if (options.address != addresses[0]) tell_user(addresses[0], " does not answer; using ", options.address);
 }
 
 bool is_machine_without_login() {
@@ -246,11 +244,10 @@ std::vector<std::string> with_remembered_options(std::vector<std::string> given)
         for (const char* const each : {"COVEY_BIND", "COVEY_JOIN", "COVEY_KEY_FILE", "COVEY_CERTIFICATE_FILE"})
             is_another |= std::getenv(each) != nullptr;
         if (is_another) {
-            std::fprintf(
-                stderr,
-                "peerd: warning: with its own address, seed or key, this daemon is not the one that `peerd init` or `join` set up; "
-                "for that one, add --state-dir %s\n",
-                directory.c_str());
+            warn_user(
+                "with its own address, seed or key, this daemon is not the one that `peerd init` or `join` set up; for that one, add "
+                "--state-dir ",
+                directory);
             return given;
         }
     }

@@ -57,8 +57,8 @@ int run_members(const mesh_options& options) {
     }
     all.print(options.json);
     if (view.is_split_suspected) {
-        std::fprintf(stderr, "peerd: network partition suspected: %s sees %zu of %zu members\n", view.members.front().name().c_str(),
-                     members.size(), view.members_at_most);
+        tell_user("network partition suspected: ", view.members.front().name(), " sees ", members.size(), " of ", view.members_at_most,
+                  " members");
     }
     return 0;
 }
@@ -84,7 +84,7 @@ int run_names(const mesh_options& options) {
             looking.wait_for(m.id());
             here = looking.self().run(covey::names_at(m.id()));
         } catch (const covey::error& e) {
-            if (e.code() != covey::errc::unknown_function) std::fprintf(stderr, "peerd: %s: %s\n", m.name().c_str(), e.what());
+            if (e.code() != covey::errc::unknown_function) tell_user(m.name(), ": ", e.what());
         }
         for (const covey::name_info& each : here) {
             const std::string peer = to_string(m.id());

@@ -56,7 +56,7 @@ bool lacks_name_for_python_file(const std::vector<std::string>& arguments) {
 void deploy_python_app_if_asked(const std::vector<std::string>& arguments) {
     if (!names_python_app(arguments)) {
         if (lacks_name_for_python_file(arguments))
-            std::fputs("peerd: a covey.App takes its options from its decorators, and a program needs a name\n", stderr);
+            tell_user("a covey.App takes its options from its decorators, and a program needs a name");
         return;
     }
     const char* const chosen = std::getenv("COVEY_PYTHON");

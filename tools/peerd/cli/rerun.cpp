@@ -64,8 +64,7 @@ std::vector<job_record> find_dependents(observer& looking, const std::string& id
     for (const job_record& each : listed) {
         const bool has_begun = each.phase == job_phase::succeeded || each.phase == job_phase::running;
         if (has_begun && !each.spec.settings.after_any.empty() && awaits_any(each, left))
-            std::fprintf(stderr, "peerd: warning: job %s has run after the earlier outcome, and does not run again\n",
-                         each.spec.id.c_str());
+            warn_user("job ", each.spec.id, " has run after the earlier outcome, and does not run again");
     }
     left.erase(id);
     for (std::size_t known = 0; std::exchange(known, left.size()) != left.size();) {
@@ -95,7 +94,7 @@ void warn_of_removed_owner(observer& looking, const std::string& id) {
     if (owner.empty()) return;
     const account_table accounts = ask_daemon(looking, find_state_daemon(looking), std::chrono::minutes(1), list_accounts);
     if (const auto found = accounts.find(owner); found != accounts.end() && found->second.is_removed())
-        std::fprintf(stderr, "peerd: warning: job %s belongs to %s, who was removed\n", printable(id).c_str(), printable(owner).c_str());
+        warn_user("job ", id, " belongs to ", owner, ", who was removed");
 }
 
 int run_rerun(const rerun_command& options) {

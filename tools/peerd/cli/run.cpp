@@ -68,8 +68,7 @@ void set_local_variables(job_options& job, const std::vector<std::string>& given
         }
     }
     if (unset.empty()) return;
-    std::fprintf(stderr, "peerd: --env sets %s only for the remote peers; for the main process too, use export or --env-file\n",
-                 unset.c_str());
+    tell_user("--env sets ", unset, " only for the remote peers; for the main process too, use export or --env-file");
 }
 
 int run_in_queue(run_command chosen, bool is_count_given) {
@@ -109,8 +108,7 @@ int run_in_queue(run_command chosen, bool is_count_given) {
     queued.environment.insert(queued.environment.begin(), max_restarts_variable + ("=" + std::to_string(job.max_restarts)));
     if (job.isolate) queued.environment.emplace_back("COVEY_ISOLATE=1");
     if (!job.attaches && (!spec.settings.volumes.empty() || !queued.secrets.empty() || !spec.settings.outputs.empty()))
-        std::fputs("peerd: warning: only the workers have volumes, outputs and secrets; `peerd submit` runs the main process with them\n",
-                   stderr);
+        warn_user("only the workers have volumes, outputs and secrets; `peerd submit` runs the main process with them");
     return run_attached_main(looking, submit_held_job(looking, queued, argv), job, chosen.across.bundle, image);
 }
 

@@ -46,8 +46,8 @@ int run_schedule_add(schedule_options options, const CLI::App& command) {
     refuse_unread_input(options.job);
     const client::stored_schedule stored = client::store_schedule(looking, options);
     if (stored.has_replaced)
-        std::fprintf(stderr, "peerd: the schedule %s existed, and %s\n", options.name.c_str(),
-                     options.job.replaces ? "is replaced" : "keeps the options that you have not named");
+        tell_user("the schedule ", options.name, " existed, and ",
+                  options.job.replaces ? "is replaced" : "keeps the options that you have not named");
     std::printf("schedule %s fires next at %s\n", options.name.c_str(), firing_text(stored.next).c_str());
     return worked;
 }
@@ -65,8 +65,7 @@ int run_schedule_list(const mesh_options& options) {
     all.print(options.json);
     for (const nlohmann::json& each : all.objects) {
         if (each.at("next").is_null())
-            std::fprintf(stderr, "peerd: warning: the schedule %s does not fire: %s\n",
-                         printable(each.at("name").get<std::string>()).c_str(), printable(each.at("program").get<std::string>()).c_str());
+            warn_user("the schedule ", each.at("name").get<std::string>(), " does not fire: ", each.at("program").get<std::string>());
     }
     return worked;
 }
@@ -79,7 +78,7 @@ int run_schedule_now(const schedule_options& options) {
         std::puts(id.c_str());
         return worked;
     }
-    std::fprintf(stderr, "peerd: submitted job %s; it outlives this command\n", id.c_str());
+    tell_user("submitted job ", id, "; it outlives this command");
     const log_hold hold(looking, id);
     return report_job_end(
         wait_for_job(looking, mesh, id, log_options{.tail = {}, .hold = hold.number(), .accepts_all_starts = options.accepts_all_starts}),

@@ -33,7 +33,7 @@ int run_secret_set(const secret_options& options) {
     if (!options.is_exact && value.ends_with('\n')) value.resize(value.size() - (value.ends_with("\r\n") ? 2 : 1));
     observer looking(options.mesh, "peerd-secret");
     const bool replaces = client::store_secret(looking, options.name, value);
-    if (replaces) std::fprintf(stderr, "peerd: the secret %s had a value, which is replaced\n", options.name.c_str());
+    if (replaces) tell_user("the secret ", options.name, " had a value, which is replaced");
     return worked;
 }
 

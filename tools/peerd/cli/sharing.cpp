@@ -38,8 +38,7 @@ struct records_client {
 
     /// The person may be invited later.
     void warn_if_unknown(const std::string& name) {
-        if (name != all_users && ask(lacks_account, name))
-            std::fprintf(stderr, "peerd: warning: nobody has logged in as %s\n", printable(name).c_str());
+        if (name != all_users && ask(lacks_account, name)) warn_user("nobody has logged in as ", name);
     }
 
     observer looking;
@@ -117,7 +116,7 @@ int run_audit(const sharing_options& options) {
             for (audit_entry& each : ask_daemon(looking, daemon.id(), std::chrono::minutes(1), tell_audit_log, options.count))
                 entries.insert(std::move(each));
         } catch (const std::exception& e) {
-            std::fprintf(stderr, "peerd: the entries of %s may be missing: %s\n", printable(daemon.name()).c_str(), words_of(e).c_str());
+            tell_user("the entries of ", daemon.name(), " may be missing: ", words_of(e));
             code = failed;
         }
     }

@@ -82,7 +82,7 @@ bool add_jobs_of_cluster(result_table& all, const view_options& options, const s
             try {
                 add_job_members(all, look.client(), id, job);
             } catch (const std::exception& e) {
-                std::fprintf(stderr, "peerd: job %s: %s\n", printable(id).c_str(), printable(words_of(e)).c_str());
+                tell_user("job ", id, ": ", words_of(e));
                 has_all = false;
             }
         } else {
@@ -106,7 +106,7 @@ int run_stack(const stack_options& options) {
     result_table all({"MEMBER", "STATE", "TIME", "CALLER", "FUNCTION"});
     int code = worked;
     const auto report = [&code](const std::string& who, const covey::error& failure) {
-        std::fprintf(stderr, "peerd: %s: %s\n", printable(who).c_str(), printable(failure.what()).c_str());
+        tell_user(who, ": ", failure.what());
         code = failed;
     };
     const auto add_mesh = [&](const mesh_options& mesh) {

@@ -27,22 +27,20 @@ struct daemon_census {
     std::multiset<std::string> storages;  // an empty one is a daemon's default
 
     void print_warnings() const {
-        const auto warn = [](const char* text) { std::fprintf(stderr, "peerd: warning: %s\n", text); };
         if (stores.size() > 1 || leaders > 1) {
-            warn(stores.size() > 1 ? "the daemons belong to different stores, and do not share their jobs"
-                                   : "there is more than one leader");
-            warn("if this lasts, as after a wrong --recover, stop the daemons of one side and empty their state directories");
+            warn_user(stores.size() > 1 ? "the daemons belong to different stores, and do not share their jobs"
+                                        : "there is more than one leader");
+            warn_user("if this lasts, as after a wrong --recover, stop the daemons of one side and empty their state directories");
         }
         const auto present = std::ranges::count_if(latest.voters, [this](daemon_id id) { return answering.contains(id); });
-        if (!latest.voters.empty() && 2 * present <= std::ssize(latest.voters)) {
-            const std::string counts = std::to_string(present) + " of " + std::to_string(latest.voters.size());
-            warn(("there is no majority, because only " + counts + " voters answer; start the others, or recover the cluster").c_str());
-        }
+        if (!latest.voters.empty() && 2 * present <= std::ssize(latest.voters))
+            warn_user("there is no majority, because only ", present, " of ", latest.voters.size(),
+                      " voters answer; start the others, or recover the cluster");
         if (storages.size() < 2) return;
         if (storages.count("") == storages.size()) {
-            warn("each daemon has its own default storage, so durable jobs cannot move or spread; give all the same --storage");
+            warn_user("each daemon has its own default storage, so durable jobs cannot move or spread; give all the same --storage");
         } else if (storages.count(*storages.begin()) != storages.size()) {
-            warn("the daemons differ in --storage, so jobs cannot move or spread freely; give all the same");
+            warn_user("the daemons differ in --storage, so jobs cannot move or spread freely; give all the same");
         }
     }
 };

@@ -43,19 +43,18 @@ int run_attached(submit_options job, bool has_terminal, const std::vector<std::s
     job.spec.max_requeues = 0;
     if (has_terminal) job.environment.insert(job.environment.begin(), "TERM=" + terminal_name());
     if (has_terminal && isatty(STDIN_FILENO) == 0)
-        std::fputs("peerd: warning: a terminal changes its input, and cuts long lines; use -i for input that is not typed\n", stderr);
+        warn_user("a terminal changes its input, and cuts long lines; use -i for input that is not typed");
     block_terminal_signals(false);
     observer looking(job.mesh, "peerd-submit", following_members());
     block_terminal_signals(true);
     held_job held(looking, submit_held_job(looking, job, argv));
-    std::fprintf(stderr, "peerd: submitted job %s; it ends if this command does%s\n", held.id().c_str(),
-                 has_terminal ? "" : " before its input");
+    tell_user("submitted job ", held.id(), "; it ends if this command does", has_terminal ? "" : " before its input");
     const std::uint64_t hold = has_terminal ? 0 : held.log_hold_number();
     if (auto channel = held.attach({.kind = channel_request::type::input, .number = terminal_size(), .tunnel = hold})) {
         try {
             use_channel(looking, std::move(channel), has_terminal);
         } catch (const covey::error& e) {
-            std::fprintf(stderr, "peerd: %s\n", words_of(e).c_str());  // the job's end says the rest
+            tell_user(words_of(e));  // the job's end says the rest
         }
     }
     for (;;) {
@@ -88,9 +87,9 @@ int run_submit(submit_command options, const CLI::App& command) {
     const std::string& id = made.job.spec.id;
     const bool is_old = !made.is_new && made.job.has_ended();
     if (is_old) {
-        std::fprintf(stderr, "peerd: job %s has already ended (%s)%s; to run it again, %s\n", id.c_str(), phase_name(made.job.phase),
-                     options.detaches ? "" : ", and this is its old output",
-                     made.job.phase == job_phase::succeeded ? "use another --id" : "add --resume");
+        tell_user("job ", id, " has already ended (", phase_name(made.job.phase), ")",
+                  options.detaches ? "" : ", and this is its old output", "; to run it again, ",
+                  made.job.phase == job_phase::succeeded ? "use another --id" : "add --resume");
     }
     if (options.detaches) {
         if (mesh.json) {
@@ -100,8 +99,7 @@ int run_submit(submit_command options, const CLI::App& command) {
         }
         return worked;
     }
-    if (!is_old)
-        std::fprintf(stderr, "peerd: %s job %s; it outlives this command\n", made.is_new ? "submitted" : "attached to", id.c_str());
+    if (!is_old) tell_user(made.is_new ? "submitted" : "attached to", " job ", id, "; it outlives this command");
     const job_record ended = follow_job(looking, mesh, id, log);
     if (ended.phase == job_phase::succeeded) refuse_unread_input(options.job);  // its writer may have been slow
     return report_job_end(ended, mesh.json);
@@ -141,10 +139,9 @@ void warn_of_late_options(const CLI::App& command) {
         const std::string name = word.substr(0, word.find('='));
         const CLI::Option* const option = name.starts_with("--") ? command.get_option_no_throw(name) : nullptr;
         if (option == nullptr || (option->count() != 0 && option->get_items_expected_max() <= 1) || !skipped.insert(name).second) continue;
-        std::fprintf(stderr,
-                     "peerd: warning: %s follows the program, so the program gets it and peerd does not; move it before the program, "
-                     "or put -- before the program if it is the program's own\n",
-                     name.c_str());
+        warn_user(name,
+                  " follows the program, so the program gets it and peerd does not; move it before the program, or put -- before the "
+                  "program if it is the program's own");
     }
 }
 
@@ -165,8 +162,7 @@ int report_job_end(const job_record& job, bool json) {
     if (json) {
         print_json(result_json(job), -1);
     } else if (job.phase != job_phase::succeeded) {
-        if (is_array(job.spec))
-            std::fprintf(stderr, "peerd: `peerd rerun %s` runs the tasks that have not succeeded\n", job.spec.id.c_str());
+        if (is_array(job.spec)) tell_user("`peerd rerun ", job.spec.id, "` runs the tasks that have not succeeded");
         print_end_of_job(job);
     }
     return job.exit_code;

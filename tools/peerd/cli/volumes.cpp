@@ -80,8 +80,7 @@ void run_volume_kept(storage_client& client, const storage_options& options) {
         try {
             folders = source.ask(kept_operation::list_folders).folders;
         } catch (const covey::error& e) {
-            std::fprintf(stderr, "peerd: warning: daemon %s is left out: %s\n", printable(daemon.name()).c_str(),
-                         printable(e.what()).c_str());
+            warn_user("daemon ", daemon.name(), " is left out: ", e.what());
         }
         for (const kept_folder& each : folders) {
             all.push_back({{"id", each.id},

@@ -108,8 +108,7 @@ const gateway_address& shown_gateway(const app_definition& app, const app_survey
 }
 
 void print_app_warnings(const std::string& name, const app_survey& survey) {
-    for (const std::string& each : survey.warnings)
-        std::fprintf(stderr, "peerd: warning: app %s: %s\n", name.c_str(), printable(each).c_str());
+    for (const std::string& each : survey.warnings) warn_user("app ", name, ": ", each);
 }
 
 app_survey survey_app(app_directory& mesh, const std::string& name, const std::vector<job_record>& jobs) {
@@ -150,8 +149,7 @@ void show_deployment(app_directory& mesh, covey::peer_id gateway, const std::str
             const std::string text = describe_deployment(mesh, gateway, name, since_ms);
             if (std::exchange(shown, text) == text && steady_ms() - shown_at < 30s) continue;
             shown_at = steady_ms();
-            std::fprintf(stderr, "peerd: app %s, after %d s: %s\n", name.c_str(), static_cast<int>((shown_at - began) / 1s),
-                         printable(text).c_str());
+            tell_user("app ", name, ", after ", (shown_at - began) / 1s, " s: ", text);
         } catch (const std::exception&) {
             // The deployment reports its own failures.
         }

@@ -2,7 +2,6 @@
 
 #include <peerd/apps/gateway_credentials.hpp>
 #include <peerd/bundles/local_program.hpp>
-#include <peerd/client/hidden_variables.hpp>
 #include <peerd/common/text.hpp>
 
 #include <algorithm>
@@ -11,9 +10,6 @@
 namespace peerd {
 
 namespace {
-
-std::string option_text(const std::string& value) { return value; }
-std::string option_text(std::uint64_t value) { return std::to_string(value); }
 
 std::string whole_text(const std::string& text) { return text; }
 std::string name_before_sign(const std::string& text) { return text.substr(0, text.find('=')); }
@@ -58,7 +54,7 @@ public:
     void pairs(const std::string& option, std::vector<std::string>& now, const std::map<std::string, T>& before) {
         std::vector<std::string> texts;
         texts.reserve(before.size());
-        for (const auto& [name, each] : before) texts.push_back(name + "=" + option_text(each));
+        for (const auto& [name, each] : before) texts.push_back(covey::detail::concat({name, "=", each}));
         entries(option, now, texts, name_before_sign);
     }
 
@@ -68,7 +64,7 @@ public:
             if (!m_known.contains(name_before_sign(each)))
                 throw_misuse("--unset " + printable(each) +
                              ": an app has no such setting; write an option's name, as in --unset volume=data");
-            if (!m_known.contains(each)) std::fprintf(stderr, "peerd: warning: the app has no %s to unset\n", printable(each).c_str());
+            if (!m_known.contains(each)) warn_user("the app has no ", each, " to unset");
         }
     }
 
@@ -176,7 +172,7 @@ void carry_gateway_gpus(setting_carrier& carry, app_options& options, std::size_
     if (options.replicas.gpus != 0 || (app.is_plain() && !is_placed) || !carry.keeps("--gpus")) return;
     const bool can_keep = gateways == 1 && options.replicas.peers == 1 && !is_placed;
     options.job.spec.settings.replica.shares_gateway_gpus = can_keep;
-    if (!can_keep) std::fputs("peerd: warning: replicas that are placed elsewhere cannot use the gateway's GPUs; add --gpus\n", stderr);
+    if (!can_keep) warn_user("replicas that are placed elsewhere cannot use the gateway's GPUs; add --gpus");
 }
 
 }  // namespace
@@ -209,8 +205,8 @@ void keep_volume_versions(job_settings& settings, const job_settings& given, con
     for (const auto& [path, version] : before.volume_versions) {
         if (given.volumes.contains(path) || !settings.read_only_volumes.contains(path)) continue;
         settings.volume_versions[path] = version;
-        std::fprintf(stderr, "peerd: this build keeps version %s of the volume %s; give its --volume again for the latest\n",
-                     std::to_string(version).c_str(), printable(before.volumes.at(path)).c_str());
+        tell_user("this build keeps version ", version, " of the volume ", before.volumes.at(path),
+                  "; give its --volume again for the latest");
     }
 }
 

@@ -1,8 +1,7 @@
 // Deploys apps, one or several together.
+#include <peerd/apps/app_changes.hpp>
 #include <peerd/bundles/image.hpp>
 #include <peerd/client/apps.hpp>
-#include <peerd/client/hidden_variables.hpp>
-#include <peerd/client/roll_warnings.hpp>
 #include <peerd/client/running_volumes.hpp>
 #include <peerd/client/secrets.hpp>
 #include <peerd/client/volume_client.hpp>
@@ -18,11 +17,17 @@ namespace peerd::client {
 
 namespace {
 
-void warn_of_build(const app_view& now) {
-    const auto& [name, app, survey] = now;
-    const app_status& status = survey.details.status;
-    if (!status.failure.empty()) std::fprintf(stderr, "peerd: warning: %s\n", printable(status.failure).c_str());
-    print_app_warnings(name, survey);
+/// New replicas get other paths than they expect, because a gateway follows the previous build until the roll ends.
+void warn_of_changed_prefix(const app_version& previous, const gateway_settings& next) {
+    const auto seen_prefix = [](const gateway_settings& each) { return each.keeps_prefix ? each.prefix.value_or("") : std::string(); };
+    if (seen_prefix(decode_settings(previous.options.extras).gateway) == seen_prefix(next)) return;
+    warn_user("during the roll, new replicas get paths by the previous --prefix and --keep-prefix, and may answer 404");
+}
+
+/// Warns if a deployment has replaced the previous build with a copy of the current one.
+void warn_of_repeated_build(const app_definition& app) {
+    if (!has_same_program(app.versions) || app.versions[0].build.number <= 2) return;  // the second build displaces none
+    tell_user("this build has the same program and files as the last, and only two are kept, so a rollback reaches no earlier one");
 }
 
 /// A daemon that serves the app already may be down.
@@ -67,7 +72,8 @@ deployment roll(app_directory& mesh, covey::peer_id daemon, const app_request& r
     warn_of_app_volumes(mesh.looking, {{request.name, app}}, describe_losses(request.name, done.losses));
     mesh.daemons = state_daemons(mesh.looking);
     done.now = {request.name, app, survey_app(mesh, request.name, {})};
-    warn_of_build(done.now);
+    if (const std::string& failure = done.now.survey.details.status.failure; !failure.empty()) warn_user(failure);
+    print_app_warnings(request.name, done.now.survey);
     return done;
 }
 
@@ -107,19 +113,18 @@ void check_deploy_options(const app_options& options) {
     for (const std::string& each : gateway.keeps_prefix ? gateway.public_paths : std::vector<std::string>()) {
         const std::string folder = each.ends_with("/*") ? each.substr(0, each.size() - 2) : each;
         if (!relaying::is_within(folder, *gateway.prefix) && !relaying::is_within(*gateway.prefix, folder))
-            std::fprintf(stderr, "peerd: warning: --public %s has no effect, because the kept prefix is part of every path\n",
-                         printable(each).c_str());
+            warn_user("--public ", each, " has no effect, because the kept prefix is part of every path");
     }
     warn_of_hidden_variables(options.job.environment, options.build.secrets);
     const auto sets_token = [](const std::string& each) { return variable_name(each) == token_secret; };
     if (std::ranges::any_of(options.job.environment, sets_token) && !has_token)
-        std::fputs("peerd: warning: the gateway checks a token only with --secret COVEY_HTTP_TOKEN, not with --env\n", stderr);
+        warn_user("the gateway checks a token only with --secret COVEY_HTTP_TOKEN, not with --env");
 }
 
 /// Files and packages belong to a build, and are no settings.
 void warn_of_dropped_contents(const app_snapshot& before, const bundle_options& given) {
     const auto warn = [](const char* dropped) {
-        std::fprintf(stderr, "peerd: warning: the previous build had %s, and this one does not; each build needs its own\n", dropped);
+        warn_user("the previous build had ", dropped, ", and this one does not; each build needs its own");
     };
     if (before.has_files && given.files.empty() && given.working_directory.empty()) warn("--files or --working-dir");
     if (before.has_image && !given.has_image()) warn("--image, --conda or --pip");
@@ -143,7 +148,6 @@ public:
         carry_over(m_options, previous, m_gateways.empty() && !m_is_new ? m_mesh.app(name).gateways.size() : m_gateways.size());
         check_deploy_options(m_options);
         if (m_before.version) warn_of_changed_prefix(previous, m_options.job.spec.settings.gateway);
-        warn_of_own_port_variable(m_options.argv);
         m_draft = draft_service(m_options.job, m_options.argv);
         warn_of_dropped_contents(m_before, m_options.job.bundle);
     }

@@ -50,13 +50,12 @@ private:
             if (!channel) throw std::runtime_error("it does not run at the moment");
             is_open = true;
             const std::string& warning = channel->opened.text;
-            if (std::exchange(m_last_failure, warning) != warning && !warning.empty())
-                std::fprintf(stderr, "peerd: warning: %s\n", printable(warning).c_str());
+            if (std::exchange(m_last_failure, warning) != warning && !warning.empty()) warn_user(warning);
             covey::task<void> joined = join_channel(std::move(channel), make_socket_end(std::move(client)));
             co_await std::move(joined);
         } catch (const std::exception& e) {
             if (!is_open && std::exchange(m_last_failure, words_of(e)) != words_of(e))
-                std::fprintf(stderr, "peerd: cannot forward a connection: %s\n", printable(m_last_failure).c_str());
+                tell_user("cannot forward a connection: ", m_last_failure);
         }
         --m_connections;
     }

@@ -37,7 +37,7 @@ void held_folder::await_turn(named_volume& volume) {
     while (!(answer = ask(hold_action::look)).hold.is_granted) {
         const std::string reason = printable(answer.hold.reason);
         if (answer.hold.is_refused) throw_failure(failure_code::conflict, "cannot change " + reason);
-        if (std::exchange(told, reason) != reason && !reason.empty()) std::fprintf(stderr, "peerd: waits for %s\n", reason.c_str());
+        if (std::exchange(told, reason) != reason && !reason.empty()) tell_user("waits for ", reason);
         std::this_thread::sleep_for(std::clamp<std::chrono::milliseconds>((steady_ms() - began) / 5, 2ms, 500ms));
     }
     m_client.self().run(volume.store.value().refresh());

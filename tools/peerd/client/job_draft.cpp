@@ -3,10 +3,9 @@
 #include <peerd/bundles/local_program.hpp>
 #include <peerd/bundles/named_files.hpp>
 #include <peerd/bundles/scripts.hpp>
-#include <peerd/client/hidden_variables.hpp>
-#include <peerd/client/kept_options.hpp>
 #include <peerd/client/secrets.hpp>
 #include <peerd/client/volume_client.hpp>
+#include <peerd/common/owners.hpp>
 #include <peerd/hosting/bundle_transfer.hpp>
 #include <peerd/hosting/rank_spread.hpp>
 #include <peerd/jobs/job_ranks.hpp>
@@ -27,8 +26,7 @@ void warn_of_blank_task(std::string_view text) {
         const std::string_view line = text.substr(0, text.find('\n'));
         text.remove_prefix(std::min(line.size() + 1, text.size()));
         if (line.empty() || line == "\r" || line.find_first_not_of(" \t\r") != std::string_view::npos) continue;
-        std::fprintf(stderr, "peerd: warning: line %zu of --each-line has only spaces, and is a task; an empty line is none\n", number);
-        return;
+        return warn_user("line ", number, " of --each-line has only spaces, and is a task; an empty line is none");
     }
 }
 
@@ -92,6 +90,20 @@ std::string read_lines_option(const std::string& path, array_settings& array, bo
 }
 
 }  // namespace
+
+bool sets_variable_of(const std::vector<std::string>& environment, const std::string& secret) {
+    const std::string name = without_owner(secret);
+    return std::ranges::any_of(environment, [&name](const std::string& each) {
+        return each == name ? std::getenv(name.c_str()) != nullptr : each.starts_with(name + "=");
+    });
+}
+
+void warn_of_hidden_variables(const std::vector<std::string>& environment, const std::vector<std::string>& secrets) {
+    for (const std::string& each : secrets) {
+        if (sets_variable_of(environment, each))
+            warn_user("--env ", without_owner(each), " has no effect, because the secret of that name takes its place");
+    }
+}
 
 void check_ranks_per_host_option(rank_range range, std::uint64_t per_host) try {
     check_ranks_per_host(range, per_host);

@@ -23,6 +23,9 @@ struct submit_options {
     bool replaces = false;        ///< it keeps no options of the job or schedule with its name
 };
 
+/// `environment`: the values of --env, of which a name alone copies the local variable if there is one.
+bool sets_variable_of(const std::vector<std::string>& environment, const std::string& secret);
+void warn_of_hidden_variables(const std::vector<std::string>& environment, const std::vector<std::string>& secrets);
 /// As check_ranks_per_host, but throws start_failure.
 void check_ranks_per_host_option(rank_range range, std::uint64_t per_host);
 
@@ -44,5 +47,12 @@ job_spec send_draft(observer& looking, covey::peer_id daemon, const job_draft& d
 job_spec check_draft(observer& looking, const job_draft& draft, const std::set<std::string>& promised = {});
 /// Returns all that `send_draft` and the request would send to a daemon that has nothing yet.
 sent_items list_draft(const job_draft& draft);
+
+/// Returns the options that say what is sent, with absolute paths, for job_settings::sources. Blocks.
+source_options describe_sources(const bundle_options& options);
+/// Adds the options of the earlier request that are not `given`. Throws if they are not all known.
+void keep_options(job_spec& spec, bundle_options& bundle, const job_spec& earlier, const std::set<std::string>& given);
+/// Returns what the stored job has in place of what the request asks for, such as "other arguments", or null.
+const char* find_difference(const job_spec& request, const job_spec& stored);
 
 }  // namespace peerd

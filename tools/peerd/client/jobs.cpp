@@ -1,7 +1,6 @@
 #include <peerd/client/jobs.hpp>
 
 #include <peerd/apps/schedules.hpp>
-#include <peerd/client/kept_options.hpp>
 #include <peerd/client/running_volumes.hpp>
 #include <peerd/hosting/deploy.hpp>
 #include <peerd/jobs/task_set.hpp>
@@ -55,8 +54,7 @@ void warn_of_other_lines(observer& looking, const array_settings& array) {
     if (!array.after_each || !array.lines) return;
     const std::optional<job_record> awaited = find_submitted(looking, *array.after_each);
     if (!awaited || !awaited->spec.settings.array.lines || awaited->spec.settings.array.lines == array.lines) return;
-    std::fprintf(stderr, "peerd: warning: job %s has other lines; each task waits for the line with its number there, whatever its text\n",
-                 array.after_each->c_str());
+    warn_user("job ", *array.after_each, " has other lines; each task waits for the line with its number there, whatever its text");
 }
 
 std::set<std::string> mounted_names(const job_settings& settings, bool only_writable) {
@@ -84,7 +82,7 @@ void commit_parent(observer& looking, const job_settings& child) {
     } catch (const std::exception& e) {
         obstacle = words_of(e);
     }
-    std::fprintf(stderr, "peerd: warning: the new job may not see what this job has written to its volumes: %s\n", obstacle.c_str());
+    warn_user("the new job may not see what this job has written to its volumes: ", obstacle);
 }
 
 job_draft draft_submission(observer& looking, covey::peer_id daemon, const job_request& request) {
@@ -114,7 +112,7 @@ std::optional<std::string> enclosing_job() {
 std::optional<job_record> find_resumable(observer& looking, const std::string& id) {
     std::optional<job_record> job = find_submitted(looking, id);
     if (!job || job->has_ended() || job->stopped_by.empty()) return job;
-    std::fprintf(stderr, "peerd: job %s is being stopped; waiting for its end\n", id.c_str());
+    tell_user("job ", id, " is being stopped; waiting for its end");
     return wait_for_job(looking, looking.options(), id, std::nullopt,
                         [](const job_record* seen) { return seen != nullptr && seen->stopped_by.empty(); });
 }
@@ -127,9 +125,7 @@ submission submit(observer& looking, const job_request& request) {
     commit_parent(looking, draft.spec.settings);
     const job_spec spec = completed(send_draft(looking, daemon, draft));
     const std::optional<job_record> earlier = request.resumes ? find_resumable(looking, spec.id) : std::nullopt;
-    if (request.resumes && !earlier)
-        std::fprintf(stderr, "peerd: warning: no earlier job %s is known, so --resume starts afresh, with a new journal\n",
-                     spec.id.c_str());
+    if (request.resumes && !earlier) warn_user("no earlier job ", spec.id, " is known, so --resume starts afresh, with a new journal");
     warn_of_other_lines(looking, spec.settings.array);
     submission made;
     try {
@@ -158,13 +154,12 @@ job_record require_job(observer& looking, const std::string& id) {
 job_record await_job(observer& looking, const std::string& id, job_phase phase, std::optional<double> timeout_s) {
     const std::function<bool()> is_late = timer_for(timeout_s);
     require_job(looking, id);
-    job_record job = wait_for_job(looking, looking.options(), id, std::nullopt, [&](const job_record* seen) {
+    return wait_for_job(looking, looking.options(), id, std::nullopt, [&](const job_record* seen) {
         if (seen != nullptr && seen->phase >= phase) return true;
         if (is_late())
             throw_failure(failure_code::timed_out, "job " + id + " has not reached that state in time", "it goes on, so wait again");
         return false;
     });
-    return job;
 }
 
 std::string read_log(observer& looking, const std::string& id) {

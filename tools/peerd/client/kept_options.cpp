@@ -1,6 +1,6 @@
-#include <peerd/client/kept_options.hpp>
-
+// How a request relates to the job or schedule that has its name: it keeps the options that it does not name, or must be the same.
 #include <peerd/bundles/job_sources.hpp>
+#include <peerd/client/job_draft.hpp>
 #include <peerd/common/failure.hpp>
 #include <peerd/jobs/task_set.hpp>
 

@@ -27,7 +27,7 @@ schedule_draft draft_schedule(observer& looking, covey::peer_id daemon, const sc
     if (rule.cron.empty()) throw_failure(failure_code::bad_argument, "--cron is required, except to update a schedule");
     job_draft draft = draft_request(request.job, request.argv, earlier ? &earlier->spec : nullptr);
     if (draft.spec.settings.array.lines)
-        std::fputs("peerd: every run gets the lines that were sent; add the schedule again with --each-line when they change\n", stderr);
+        tell_user("every run gets the lines that were sent; add the schedule again with --each-line when they change");
     return {std::move(draft), std::move(rule), exists};
 } catch (const start_failure&) {
     const failure_report why = current_failure();  // the program runs later, so a failure has no exit code of its own

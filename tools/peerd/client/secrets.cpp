@@ -9,23 +9,19 @@ namespace peerd::client {
 
 namespace {
 
-void warn_of_old_values(observer& looking, const std::string& secret) {
-    try {
-        const app_directory mesh(looking);
-        for (const auto& [name, app] : mesh.apps) {
-            const app_version& version = app.versions.at(0);
-            for (const std::string& each : version.build.secrets) {
-                if (each != secret && (!owner_in(name).empty() || without_owner(each) != secret)) continue;
-                if (each == version.secret_of_token()) continue;
-                std::fprintf(stderr,
-                             "peerd: warning: running replicas of app %s keep their value of %s, while new ones get this one; "
-                             "deploy it again to replace them all\n",
-                             printable(name).c_str(), secret.c_str());
-            }
+void warn_of_old_values(observer& looking, const std::string& secret) try {
+    const app_directory mesh(looking);
+    for (const auto& [name, app] : mesh.apps) {
+        const app_version& version = app.versions.at(0);
+        for (const std::string& each : version.build.secrets) {
+            if (each != secret && (!owner_in(name).empty() || without_owner(each) != secret)) continue;
+            if (each == version.secret_of_token()) continue;
+            warn_user("running replicas of app ", name, " keep their value of ", secret,
+                      ", while new ones get this one; deploy it again to replace them all");
         }
-    } catch (const std::runtime_error&) {
-        std::fputs("peerd: warning: the secret is set, but the apps could not be listed; running replicas keep their value\n", stderr);
     }
+} catch (const std::runtime_error&) {
+    warn_user("the secret is set, but the apps could not be listed; running replicas keep their value");
 }
 
 }  // namespace
@@ -54,8 +50,7 @@ void delete_secret(observer& looking, const std::string& name) {
     const covey::peer_id daemon = find_state_daemon(looking);
     const std::vector<std::string> users = looking.call(covey::on(daemon), list_secret_users, name);
     if (!looking.call(covey::on(daemon), remove_secret, name)) throw_failure(failure_code::not_found, "there is no secret " + name);
-    for (const std::string& user : users)
-        std::fprintf(stderr, "peerd: warning: %s names %s, and cannot start a process without it\n", printable(user).c_str(), name.c_str());
+    for (const std::string& user : users) warn_user(user, " names ", name, ", and cannot start a process without it");
 }
 
 std::string functions_key(observer& looking) { return looking.call(covey::on(find_state_daemon(looking)), tell_functions_key); }

@@ -15,9 +15,7 @@ std::vector<storage_site> storage_client::sites() {
     std::vector<storage_site> all;
     for (const storage_site& each : ask(survey_storage)) {
         if (!each.has_storage || (!m_chosen.empty() && m_chosen != each.name && m_chosen != to_hex(each.daemon))) continue;
-        if (!each.failure.empty())
-            std::fprintf(stderr, "peerd: warning: daemon %s is left out: %s\n", printable(each.name).c_str(),
-                         printable(each.failure).c_str());
+        if (!each.failure.empty()) warn_user("daemon ", each.name, " is left out: ", each.failure);
         all.push_back(each);
     }
     all = distinct_storages(all);

@@ -1,26 +1,86 @@
-// Stores and fetches the files of a volume.
-#include <peerd/client/database_journals.hpp>
+// Stores, fetches and deletes the files of a volume, and keeps a database together with its journals.
+#include <peerd/bundles/special_files.hpp>
 #include <peerd/client/held_folder.hpp>
 #include <peerd/client/volumes.hpp>
 #include <peerd/common/failure.hpp>
 #include <peerd/common/text.hpp>
+
+#include <covey/durable/detail/volume_rules.hpp>
+#include <covey/durable/error.hpp>
 
 #include <cstdio>
 #include <ctime>
 #include <filesystem>
 #include <list>
 
-#include <covey/durable/error.hpp>
 #include <sys/stat.h>
 
 namespace peerd::client {
 
 namespace {
 
+/// Returns the journals that a database at this path could have.
+std::vector<std::string> journal_paths_of(const std::string& path) {
+    std::vector<std::string> all = volumes::companions_of(path);
+    if (all[0] != path) return {};
+    all.erase(all.begin());
+    return all;
+}
+
+bool is_stored_database(storage_client& client, const volumes::volume_store& volume, const volumes::file_set& files,
+                        const std::string& path) {
+    const volumes::file_entry* const entry = volumes::find_file(files, path);
+    if (entry == nullptr || entry->pieces.empty()) return false;
+    const covey::storage::bytes chunk = client.self().run(volume.read_chunk(entry->pieces[0].chunk, path));
+    return begins_database(covey::as_text(volumes::piece_in(chunk, entry->pieces[0])));
+}
+
+/// Returns the paths of the journals in `files`, if `path` is a database of SQLite or DuckDB.
+std::vector<std::string> find_journals(storage_client& client, const volumes::volume_store& volume, const volumes::file_set& files,
+                                       const std::string& path) {
+    std::vector<std::string> found = journal_paths_of(path);
+    std::erase_if(found,
+                  [&files](const std::string& each) { return !files.contains(each) || files.at(each).kind != volumes::entry_kind::file; });
+    if (!found.empty() && !is_stored_database(client, volume, files, path)) found.clear();
+    return found;
+}
+
+/// Returns the journals that an upload would leave beside a file that it replaces.
+std::vector<std::string> find_stale_journals(const volumes::file_set& latest, const volumes::file_changes& changes) {
+    std::vector<std::string> stale;
+    for (const auto& [path, entry] : changes) {
+        const volumes::file_entry* const before = volumes::find_file(latest, path);
+        if (before == nullptr || !entry || volumes::have_same_contents(before, &*entry)) continue;
+        for (std::string& each : journal_paths_of(path)) {
+            if (!changes.contains(each) && !volumes::have_same_contents(volumes::find_file(latest, each), nullptr))
+                stale.push_back(std::move(each));
+        }
+    }
+    return stale;
+}
+
+/// Returns the local journals that would stay beside the databases among `files`, if those were fetched into the folder.
+std::vector<std::string> find_stale_local_journals(storage_client& client, const volumes::volume_store& volume,
+                                                   const volumes::file_set& files, const std::string& folder) {
+    std::vector<std::string> stale;
+    if (!std::filesystem::is_directory(folder)) return stale;
+    for (const auto& [path, entry] : files) {
+        if (entry.kind != volumes::entry_kind::file) continue;
+        std::vector<std::string> found = journal_paths_of(path);
+        std::erase_if(found, [&](const std::string& each) {
+            std::error_code absent;
+            return files.contains(each) || !std::filesystem::is_regular_file(path_below(folder, each), absent);
+        });
+        if (found.empty() || !is_stored_database(client, volume, files, path)) continue;
+        for (const std::string& each : found) stale.push_back(std::filesystem::path(path_below(folder, each)).lexically_normal());
+    }
+    return stale;
+}
+
 using volumes::entry_kind;
 
 std::function<void(const std::string&)> progress_printer(const char* verb) {
-    return [verb](const std::string& text) { std::fprintf(stderr, "peerd: %s %s\n", verb, text.c_str()); };
+    return [verb](const std::string& text) { tell_user(verb, " ", text); };
 }
 
 /// Follows a link.
@@ -40,7 +100,7 @@ volumes::local_changes collect_folder(const std::string& source, const std::stri
     for (const auto& [name, why] : listed.left_out)
         throw_failure(failure_code::bad_argument, printable("cannot store " + path_below(source, name) + ": " + why));
     for (const std::string& name : is_quiet ? std::set<std::string>() : listed.simplified)
-        std::fprintf(stderr, "peerd: warning: %s loses its setuid, setgid or sticky bit\n", printable(name).c_str());
+        warn_user(name, " loses its setuid, setgid or sticky bit");
     volumes::local_changes changes;
     if (!path.empty()) changes[path] = change_for(source);
     for (const auto& [name, file] : listed.files) {
@@ -111,8 +171,7 @@ void print_volume_file(storage_client& client, const volumes::volume_store& volu
 volumes::file_set contents_of_folder(const volumes::file_set& files, const std::string& path, const std::string& volume) {
     if (!path.empty()) select_files(files, path, volume);
     if (const std::string link = volumes::find_link_to_other_folder(files, path); !link.empty())
-        std::fprintf(stderr, "peerd: warning: %s is fetched as a link, without the folder that it leads to; fetch the folder around both\n",
-                     printable(link).c_str());
+        warn_user(link, " is fetched as a link, without the folder that it leads to; fetch the folder around both");
     return volumes::files_below(files, path);
 }
 
@@ -162,14 +221,14 @@ void fetch_into(storage_client& client, const volumes::volume_store& volume, vol
         return false;
     });
     if (!leftovers.empty())
-        std::fprintf(stderr, "peerd: warning: %zu local files or folders stay, such as %s; a new folder gets exactly the version\n",
-                     leftovers.size(), printable(path_below(folder, std::ranges::min(leftovers))).c_str());
+        warn_user(leftovers.size(), " local files or folders stay, such as ", path_below(folder, std::ranges::min(leftovers)),
+                  "; a new folder gets exactly the version");
     std::filesystem::create_directories(folder);
     volumes::transfer_progress progress(progress_printer("fetched"));
     client.self().run(volumes::download_files(&volume, &files, volumes::open_folder(folder).get(), {}, &progress));
     for (const std::string& each : stale) {
         std::filesystem::remove(each);
-        std::fprintf(stderr, "peerd: %s is removed, because it belongs to the database that this replaces\n", printable(each).c_str());
+        tell_user(each, " is removed, because it belongs to the database that this replaces");
     }
 }
 
@@ -287,9 +346,8 @@ private:
         if (!m_options.mirrors) removed = find_stale_journals(volume().files(), changes);
         for (const std::string& each : removed) changes[each].reset();
         if (!removed.empty())
-            std::fprintf(stderr, "peerd: %s %zu files or folders, such as %s; version %s has them\n",
-                         m_options.mirrors ? "--mirror removes" : "with the databases that this replaces, it removes", removed.size(),
-                         printable(removed[0]).c_str(), std::to_string(volume().version()).c_str());
+            tell_user(m_options.mirrors ? "--mirror removes" : "with the databases that this replaces, it removes", " ", removed.size(),
+                      " files or folders, such as ", removed[0], "; version ", volume().version(), " has them");
         m_hold->confirm();
         return publish(std::move(changes));
     }
@@ -309,6 +367,21 @@ private:
 file_count put_files(storage_client& client, const storage_options& options) {
     if (!std::filesystem::exists(options.local)) throw_misuse("there is no file or folder " + printable(options.local));
     return file_upload(client, options).run();
+}
+
+file_count remove_path(storage_client& client, const storage_site& site, const storage_options& options) {
+    named_volume found{options.name, std::nullopt, site, read_volume(client.looking(), site, options.name)};
+    if (!found.exists()) throw_no_volume(options.name);
+    volumes::volume_store& volume = found.store.value();
+    const std::string path = path_in_volume(options.item);
+    held_folder hold(client, found, path, "a removal of files");
+    volumes::file_set chosen = select_files(volume.files(), path, options.name);
+    for (const std::string& each : find_journals(client, volume, volume.files(), path)) chosen.insert(*volume.files().find(each));
+    volumes::file_changes removals;
+    for (const auto& each : chosen) removals[each.first] = std::nullopt;
+    hold.confirm();
+    client.self().run(volume.commit(&removals));
+    return {options.name, volume.version(), count_files(chosen)};
 }
 
 file_count get_files(storage_client& client, const storage_options& options, std::FILE* stream) {

@@ -1,7 +1,6 @@
 #include <peerd/client/volumes.hpp>
 
 #include <peerd/bundles/named_files.hpp>
-#include <peerd/client/database_journals.hpp>
 #include <peerd/client/held_folder.hpp>
 #include <peerd/jobs/volume_mounts.hpp>
 #include <peerd/storage/volume_retention.hpp>
@@ -51,7 +50,7 @@ void delete_whole_volume(storage_client& client, const covey::storage::store& st
     std::erase(keys, deleting_key);
     client.remove_keys(store, keys);
     client.self().run(store.remove(deleting_key));
-    if (keys.empty() && is_first_attempt) std::fputs("peerd: warning: that storage had nothing of this volume\n", stderr);
+    if (keys.empty() && is_first_attempt) warn_user("that storage had nothing of this volume");
 }
 
 }  // namespace
@@ -65,7 +64,7 @@ std::vector<volume_summary> list_volumes(storage_client& client) {
                 client.self().run(volume.require_finished());
                 if (volume.version() != 0) all.push_back({name, storage_text(site), volume.version(), count_files(volume.files())});
             } catch (const covey::storage::storage_error& e) {
-                std::fprintf(stderr, "peerd: warning: %s\n", printable(e.what()).c_str());
+                warn_user(e.what());
                 all.push_back({name, storage_text(site)});
             }
         }
@@ -79,10 +78,10 @@ void warn_of_only_copies(observer& looking, const covey::member& daemon) try {
     for (const storage_site& site : storage.ask(survey_storage)) {
         if (site.daemon != daemon_id_of(daemon) || !site.has_storage || !site.location.empty() || !site.failure.empty()) continue;
         if (const std::set<std::string> names = volume_names(storage, site); !names.empty())
-            std::fprintf(stderr,
-                         "peerd: warning: the state directory of %s has the only copy of these volumes: %s; they are out of reach until it "
-                         "runs again, so keep its disk, or start it once more and move them with `peerd volume get` and `put`\n",
-                         printable(site.name).c_str(), printable(list_of_names({names.begin(), names.end()}, 5)).c_str());
+            warn_user("the state directory of ", site.name,
+                      " has the only copy of these volumes: ", list_of_names({names.begin(), names.end()}, 5),
+                      "; they are out of reach until it runs again, so keep its disk, or start it once more and move them with `peerd "
+                      "volume get` and `put`");
     }
 } catch (const std::exception&) {
     // The cluster has no records.
@@ -101,25 +100,12 @@ file_count remove_files(storage_client& client, const storage_options& options) 
     if (site.daemon == 0 && volumes::split_version(options.name))
         throw_failure(failure_code::not_found, "there is no volume " + printable(options.name), "`peerd volume prune` removes versions");
     if (site.daemon == 0) throw_no_volume(options.name);
+    if (!options.item.empty()) return remove_path(client, site, options);
     const covey::storage::store store = client.open(site, volume_folder(options.name));
-    if (options.item.empty()) {
-        check_unused(client, store, options.name);
-        delete_whole_volume(client, store, options.name);
-        client.ask(forget_volume, options.name, site.daemon);
-        return {options.name};
-    }
-    named_volume found{options.name, std::nullopt, site, read_volume(client.looking(), site, options.name)};
-    if (!found.exists()) throw_no_volume(options.name);
-    volumes::volume_store& volume = found.store.value();
-    const std::string path = path_in_volume(options.item);
-    held_folder hold(client, found, path, "a removal of files");
-    volumes::file_set chosen = select_files(volume.files(), path, options.name);
-    for (const std::string& each : find_journals(client, volume, volume.files(), path)) chosen.insert(*volume.files().find(each));
-    volumes::file_changes removals;
-    for (const auto& each : chosen) removals[each.first] = std::nullopt;
-    hold.confirm();
-    client.self().run(volume.commit(&removals));
-    return {options.name, volume.version(), count_files(chosen)};
+    check_unused(client, store, options.name);
+    delete_whole_volume(client, store, options.name);
+    client.ask(forget_volume, options.name, site.daemon);
+    return {options.name};
 }
 
 file_count restore_files(storage_client& client, const storage_options& options) {

@@ -31,6 +31,8 @@ struct file_count {
 file_count put_files(storage_client& client, const storage_options& options);
 /// Fetches to `local`, or a single file into `stream`, which the caller must check for errors.
 file_count get_files(storage_client& client, const storage_options& options, std::FILE* stream = nullptr);
+/// Removes the `item` from the volume at that site.
+file_count remove_path(storage_client& client, const storage_site& site, const storage_options& options);
 /// Without an `item`, it deletes the whole volume, and counts nothing.
 file_count remove_files(storage_client& client, const storage_options& options);
 
