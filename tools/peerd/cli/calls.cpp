@@ -2,7 +2,6 @@
 #include <peerd/cli/command_line.hpp>
 #include <peerd/common/text.hpp>
 #include <peerd/observe/job_sources.hpp>
-#include <peerd/observe/local_jobs.hpp>
 
 #include <covey/call/chrome_trace.hpp>
 #include <covey/covey.hpp>

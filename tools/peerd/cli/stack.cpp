@@ -3,7 +3,6 @@
 #include <peerd/common/observer.hpp>
 #include <peerd/common/text.hpp>
 #include <peerd/observe/job_sources.hpp>
-#include <peerd/observe/local_jobs.hpp>
 
 #include <nlohmann/json.hpp>
 

@@ -38,39 +38,14 @@ void push(std::string& curve, char digit) {
 }  // namespace
 
 const char* name_of(covey::errc code) {
-    using covey::errc;
-    switch (code) {
-        case errc::timed_out: return "timed_out";
-        case errc::peer_lost: return "peer_lost";
-        case errc::link_lost: return "link_lost";
-        case errc::unreachable: return "unreachable";
-        case errc::unknown_peer: return "unknown_peer";
-        case errc::unknown_function: return "unknown_function";
-        case errc::build_mismatch: return "build_mismatch";
-        case errc::bad_message: return "bad_message";
-        case errc::message_too_large: return "message_too_large";
-        case errc::protocol_error: return "protocol_error";
-        case errc::auth_failed: return "auth_failed";
-        case errc::wrong_cluster: return "wrong_cluster";
-        case errc::insecure_bind: return "insecure_bind";
-        case errc::address_in_use: return "address_in_use";
-        case errc::bad_address: return "bad_address";
-        case errc::overloaded: return "overloaded";
-        case errc::no_such_resources: return "no_such_resources";
-        case errc::shut_down: return "shut_down";
-        case errc::no_peer: return "no_peer";
-        case errc::bad_argument: return "bad_argument";
-        case errc::no_gpu: return "no_gpu";
-        case errc::gpu_failed: return "gpu_failed";
-        case errc::gpu_context_lost: return "gpu_context_lost";
-        case errc::group_broken: return "group_broken";
-        case errc::out_of_memory: return "out_of_memory";
-        case errc::object_lost: return "object_lost";
-        case errc::actor_lost: return "actor_lost";
-        case errc::deadlock_suspected: return "deadlock_suspected";
-        case errc::name_taken: return "name_taken";
-    }
-    return "unknown";
+    constexpr std::array names{"unknown",        "timed_out",        "peer_lost",          "link_lost",     "unreachable",
+                               "unknown_peer",   "unknown_function", "build_mismatch",     "bad_message",   "message_too_large",
+                               "protocol_error", "auth_failed",      "wrong_cluster",      "insecure_bind", "address_in_use",
+                               "bad_address",    "overloaded",       "shut_down",          "no_peer",       "bad_argument",
+                               "no_gpu",         "gpu_failed",       "gpu_context_lost",   "group_broken",  "out_of_memory",
+                               "object_lost",    "actor_lost",       "deadlock_suspected", "name_taken",    "no_such_resources"};
+    static_assert(names.size() == static_cast<std::size_t>(covey::last_errc) + 1);
+    return names[code <= covey::last_errc ? static_cast<std::size_t>(code) : 0];
 }
 
 std::vector<error_count> errors_of(const covey::call_counts& counts) {
@@ -319,13 +294,13 @@ void picture::take_samples(time_point now) {
     if (has_news) {
         m_rates_since = now;
         m_measured = m_why_nobody ? 0 : std::min(m_measured + 1, 3u);
-        std::vector<const covey::metrics::snapshot*> live;
+        live_metrics live;
         for (const auto& [id, m] : m_members) {
             if (m.is == fate::here) live.push_back(&m.registered);
         }
         m_deployments.sample(live, seconds);
         m_language_models.sample(live, seconds);
-        m_traffic.sample(m_why_nobody ? decltype(live)() : live, seconds);
+        m_traffic.sample(m_why_nobody ? live_metrics() : live, seconds);
     }
     // Half of it was there before, so that numbers can be read.
     const auto take = [&](rate& r) {

@@ -2,9 +2,7 @@
 #pragma once
 
 #include <peerd/launch/job_report.hpp>
-#include <peerd/observe/app_traffic.hpp>
-#include <peerd/observe/deployments.hpp>
-#include <peerd/observe/language_models.hpp>
+#include <peerd/observe/summaries.hpp>
 
 #include <covey/actor/names.hpp>
 #include <covey/call/statistics.hpp>

@@ -5,6 +5,7 @@
 #include <nlohmann/json.hpp>
 
 #include <algorithm>
+#include <array>
 #include <chrono>
 #include <cmath>
 #include <cstdint>
@@ -392,11 +393,8 @@ std::vector<std::string> draw_top(const json& state, const top_layout& layout) {
     for (const line& each : page) {
         std::string text = cut(each.text, columns);
         text.erase(text.find_last_not_of(' ') + 1);
-        const char* const code = each.as == colour::heading   ? "\x1b[1m"
-                                 : each.as == colour::warning ? "\x1b[33m"
-                                 : each.as == colour::bad     ? "\x1b[31m"
-                                                              : nullptr;
-        lines.push_back(layout.has_colours && code != nullptr ? code + text + "\x1b[0m" : text);
+        constexpr std::array codes{"", "\x1b[1m", "\x1b[33m", "\x1b[31m"};  // by colour
+        lines.push_back(layout.has_colours && each.as != colour::none ? codes[static_cast<std::size_t>(each.as)] + text + "\x1b[0m" : text);
     }
     return lines;
 }

@@ -1,7 +1,6 @@
 #include <peerd/observe/watch.hpp>
 
-#include <peerd/observe/durable_steps.hpp>
-#include <peerd/observe/local_jobs.hpp>
+#include <peerd/observe/job_sources.hpp>
 #include <peerd/records/record_store.hpp>
 
 #include <nlohmann/json.hpp>
@@ -24,6 +23,36 @@ constexpr auto opened_for = 10s;
 
 /// Names and logs may be bytes that are not UTF-8.
 std::string json_text(const nlohmann::json& value) { return value.dump(-1, ' ', false, nlohmann::json::error_handler_t::replace); }
+
+/// A journal has a step's failure only with `record_failure`, because a restart tries the step again. This adds the others to a job's
+/// "steps" from its "log", where an uncaught step_failed is printed.
+void add_unrecorded_failures(nlohmann::json& job) {
+    constexpr std::string_view before = "the step \"", after = "\" failed in attempt ", of_map = " of ";
+    // A job that goes on or has succeeded may have passed the step since, which its list need not show.
+    if (job.value("outcome", nlohmann::json()) != "failed" || !job.contains("steps") || !job.contains("log")) return;
+    const nlohmann::json& log = job["log"];
+    nlohmann::json& steps = job["steps"];
+    for (auto line = log.rbegin(); line != log.rend(); ++line) {
+        const auto& text = line->at("text").get_ref<const std::string&>();
+        const std::size_t begin = text.find(before), end = text.find(after, begin);
+        if (end == std::string::npos || end < begin + before.size()) continue;
+        const std::string name = text.substr(begin + before.size(), end - begin - before.size());
+        const bool is_map = std::string_view(text).substr(0, begin).ends_with(of_map);
+        const auto known =
+            std::find_if(steps.begin(), steps.end(), [&name](const nlohmann::json& each) { return each.at("name") == name; });
+        if (known == steps.end()) {
+            job["step_count"] = job.value("step_count", std::size_t{0}) + 1;
+        } else if (known->at("state") == "recorded") {
+            steps.erase(known);
+        } else {
+            return;
+        }
+        const std::size_t start = is_map ? std::min(text.rfind("input ", begin), begin) : begin;
+        nlohmann::json failed{{"name", name}, {"kind", is_map ? "map" : "step"}, {"state", "failed"}, {"detail", text.substr(start)}};
+        steps.insert(steps.begin(), std::move(failed));
+        return;
+    }
+}
 
 /// Running jobs come first, then the queue from its head, and then the others from the latest end.
 std::pair<int, std::int64_t> urgency_of(const found_job& job) {

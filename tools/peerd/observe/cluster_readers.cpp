@@ -1,10 +1,14 @@
-#include <peerd/observe/records_reader.hpp>
+#include <peerd/observe/cluster_readers.hpp>
 
+#include <peerd/access/rights.hpp>
+#include <peerd/apps/app_host.hpp>
+#include <peerd/apps/gateway_credentials.hpp>
 #include <peerd/apps/schedules.hpp>
 #include <peerd/common/failure.hpp>
+#include <peerd/jobs/job_agent.hpp>
 #include <peerd/jobs/job_client.hpp>
+#include <peerd/jobs/volume_mounts.hpp>
 #include <peerd/launch/job_monitor.hpp>
-#include <peerd/observe/durable_steps.hpp>
 #include <peerd/observe/job_picture.hpp>
 #include <peerd/observe/mesh_reader.hpp>
 #include <peerd/observe/view_service.hpp>
@@ -13,6 +17,7 @@
 
 #include <covey/call/remote.hpp>
 #include <covey/durable/detail/history.hpp>
+#include <covey/durable/detail/volume_store.hpp>
 
 #include <algorithm>
 #include <sstream>
@@ -61,6 +66,25 @@ nlohmann::json schedules_json(const std::vector<schedule_summary>& schedules, co
     return all;
 }
 
+/// Returns a job's "steps", with the failed and unfinished ones first, and "step_count".
+nlohmann::json steps_json(const covey::durable::detail::table& journal) {
+    constexpr std::size_t max_steps_shown = 200, max_detail_bytes = 1000;
+    const std::vector<recorded_step> steps = steps_in(journal);
+    nlohmann::json all = nlohmann::json::array();
+    for (const std::string_view state : {"failed", "sleeping", "recorded", "done"}) {
+        for (const recorded_step& each : steps) {
+            if (all.size() == max_steps_shown) break;
+            const step_summary summary = summarize(each);
+            if (summary.state == state)
+                all.push_back({{"name", std::string(each.name)},
+                               {"kind", summary.kind},
+                               {"state", summary.state},
+                               {"detail", summary.detail.substr(0, max_detail_bytes)}});
+        }
+    }
+    return {{"steps", std::move(all)}, {"step_count", steps.size()}};
+}
+
 nlohmann::json resources_json(const job_resources& amounts) {
     return {{"cpus", amounts.cpus}, {"gpus", amounts.gpus}, {"memory_mib", amounts.memory_mib}, {"resources", amounts.custom}};
 }
@@ -90,6 +114,93 @@ nlohmann::json last_lines_json(const replica_logs& logs) {
     for (const auto& [at_ms, each] : by_time)
         all.push_back({{"at_ms", at_ms}, {"peer", each->peer}, {"is_error", each->is_error}, {"text", each->text}});
     return all;
+}
+
+constexpr std::size_t max_apps_shown = 200, max_daemons_asked = 32;
+
+covey::task<app_details> ask_gateway(covey::peer_id gateway, std::string name) {
+    app_details details;
+    details.status.state = "down";
+    details.status.failure = "none of its gateways is running";
+    try {
+        if (gateway) details = co_await covey::remote(covey::on(gateway, {.deadline = reader_deadline}), tell_app_details, name);
+    } catch (const std::exception& e) {
+        details.status.state = "unknown";
+        details.status.failure = "its gateway does not answer: " + words_of(e);
+    }
+    co_return details;
+}
+
+nlohmann::json shown_app(const std::string& name, const app_definition& app, const app_details& details) {
+    const app_version& current = app.versions.at(0);
+    const access_rules rules = declared_rules(current);
+    nlohmann::json gateways = nlohmann::json::array(), replicas = nlohmann::json::array();
+    for (const gateway_address& each : app.gateways)
+        gateways.push_back({{"machine", each.machine}, {"url", (rules.needs_tls ? "https://" : "http://") + each.listen + rules.prefix}});
+    for (const replica_status& each : details.replicas)
+        replicas.push_back({{"id", each.id}, {"machine", each.machine}, {"build", each.build}, {"state", state_name(each.state)}});
+    const std::string program = current.build.argv.empty() ? std::string() : current.build.argv[0];
+    return {{"name", name},
+            {"state", details.status.state},
+            {"failure", details.status.failure},
+            {"program", program.substr(program.rfind('/') + 1)},
+            {"build", current.build.number},
+            {"gateways", std::move(gateways)},
+            {"hosts", rules.hosts},
+            {"models", rules.models},
+            {"min", current.options.min},
+            {"max", current.options.max},
+            {"replicas", std::move(replicas)}};
+}
+
+void add_apps(nlohmann::json& to, observer& client, const std::vector<covey::member>& daemons) {
+    const auto apps = client.call(covey::on(daemons.at(0).id(), {.deadline = reader_deadline}), list_app_definitions);
+    std::vector<covey::task<app_details>> questions;
+    for (const auto& [name, app] : apps) {
+        if (questions.size() == max_apps_shown) break;
+        covey::peer_id gateway;
+        for (const covey::member& m : daemons) {
+            if (!gateway && app.gateway_on(daemon_id_of(m)) != nullptr) gateway = m.id();
+        }
+        questions.push_back(ask_gateway(gateway, name));
+    }
+    to["apps_left_out"] = apps.size() - questions.size();
+    auto app = apps.begin();
+    for (const app_details& details : run_all(client.self(), std::move(questions))) {
+        to["apps"].push_back(shown_app(app->first, app->second, details));
+        ++app;
+    }
+}
+
+/// Returns false unless it has both answers. What it cannot read stays as it was.
+covey::task<bool> ask_health(covey::peer_id daemon, std::string* fault, std::vector<std::string>* limits) {
+    try {
+        *fault = co_await covey::remote(covey::on(daemon, {.deadline = reader_deadline}), tell_host_fault);
+        *limits = co_await covey::remote(covey::on(daemon, {.deadline = reader_deadline}), tell_host_limits);
+    } catch (const std::exception&) {
+        co_return false;  // it is busy, or the caller has the role `call`
+    }
+    co_return true;
+}
+
+constexpr covey::duration volume_deadline = std::chrono::seconds(10);
+
+/// Files of the first format have no size, and then the volume has none.
+nlohmann::json summary_of(const covey::durable::detail::volume_store& volume) {
+    std::uint64_t files = 0, bytes = 0;
+    bool has_size = true;
+    for (const auto& [path, entry] : volume.files()) {
+        if (entry.kind != covey::durable::detail::entry_kind::folder) ++files;
+        if (entry.kind != covey::durable::detail::entry_kind::file) continue;
+        const std::optional<std::uint64_t> size = entry.size();
+        has_size = has_size && size.has_value();
+        bytes += size.value_or(0);
+    }
+    return {{"version", volume.version()},
+            {"files", files},
+            {"bytes", has_size ? nlohmann::json(bytes) : nlohmann::json()},
+            {"changed_ms", volume.latest().note.time_ms},
+            {"by", volume.latest().note.by}};
 }
 
 }  // namespace
@@ -234,6 +345,93 @@ recorded_jobs records_reader::read(observer& client, const std::vector<covey::me
         if (has_details) all["details"][job.spec.id] = details(client, job, batches, opened);
     }
     return {std::move(all), std::make_shared<const std::vector<job_row>>(std::move(rows))};
+}
+
+nlohmann::json service_reader::faults(covey::peer& self, const std::vector<covey::member>& daemons) {
+    std::map<covey::peer_id, daemon_health> known = std::exchange(m_health, {});
+    const auto now = std::chrono::steady_clock::now();
+    std::multimap<std::chrono::steady_clock::time_point, covey::peer_id> due;
+    for (const covey::member& m : daemons) {
+        const daemon_health& health = m_health[m.id()] = std::move(known[m.id()]);
+        if (health.next_look <= now) due.emplace(health.next_look, m.id());
+    }
+    std::vector<covey::task<bool>> questions;
+    for (const auto& [since, id] : due) {
+        if (questions.size() == max_daemons_asked) break;
+        daemon_health& health = m_health[id];
+        health.next_look = now + std::chrono::seconds(10);
+        questions.push_back(ask_health(id, &health.fault, &health.limits));
+    }
+    run_all(self, std::move(questions));
+    nlohmann::json all = nlohmann::json::array();
+    for (const auto& [id, health] : m_health) {
+        if (!health.fault.empty() || !health.limits.empty())
+            all.push_back({{"id", to_string(id)}, {"fault", health.fault}, {"limits", health.limits}});
+    }
+    return all;
+}
+
+nlohmann::json service_reader::read(observer& client, const std::vector<covey::member>& daemons) {
+    nlohmann::json all{{"apps", nlohmann::json::array()}, {"apps_refusal", ""}, {"faults", faults(client.self(), daemons)}};
+    try {
+        add_apps(all, client, daemons);
+    } catch (const std::exception& e) {
+        all["apps_refusal"] = words_of(e);
+    }
+    return all;
+}
+
+void volume_reader::refresh(covey::peer& self, volume_view& view) try {
+    view.read_at = std::chrono::steady_clock::now();
+    const auto storage = std::make_shared<remote_storage>(self, view.site.daemon, view.site.name, volume_deadline);
+    covey::durable::detail::volume_store volume(covey::storage::store(storage).sub(volume_folder(view.name)));
+    self.run(volume.refresh());
+    view.fields = summary_of(volume);
+} catch (const std::exception& e) {
+    view.fields = {{"failure", words_of(e)}};
+}
+
+nlohmann::json volume_reader::read(observer& client, covey::peer_id daemon) {
+    std::vector<storage_site> sites = client.call(covey::on(daemon, {.deadline = volume_deadline}), survey_storage);
+    nlohmann::json warnings = nlohmann::json::array();
+    for (const storage_site& site : sites) {
+        if (site.has_storage && !site.failure.empty()) warnings.push_back("daemon " + site.name + " is left out: " + site.failure);
+    }
+    std::erase_if(sites, [](const storage_site& site) { return !site.has_storage; });
+    auto known = std::exchange(m_volumes, {});
+    std::size_t left_out = 0;
+    for (const storage_site& site : distinct_storages(sites)) {
+        std::vector<std::string> folders;
+        try {
+            folders = remote_storage(client.self(), site.daemon, site.name, volume_deadline).folders("volumes/");
+        } catch (const std::exception& e) {
+            warnings.push_back("daemon " + site.name + " is left out: " + words_of(e));
+        }
+        for (const std::string& folder : folders) {
+            const std::size_t slash = folder.find('/');
+            const std::pair key(folder.substr(0, slash), site.location.empty() ? site.name : site.location);
+            if (slash == std::string::npos || !folder.substr(slash).starts_with("/versions") || m_volumes.contains(key)) continue;
+            if (m_volumes.size() == max_volumes) {
+                ++left_out;
+                continue;
+            }
+            volume_view& view = m_volumes[key] = std::move(known[key]);
+            view.site = site;
+            view.name = key.first;
+        }
+    }
+    std::multimap<std::chrono::steady_clock::time_point, volume_view*> oldest_first;
+    for (auto& [key, view] : m_volumes) oldest_first.emplace(view.read_at, &view);
+    const auto deadline = std::chrono::steady_clock::now() + std::chrono::seconds(1);
+    for (const auto& [read_at, view] : oldest_first) {
+        if (std::chrono::steady_clock::now() < deadline) refresh(client.self(), *view);
+    }
+    nlohmann::json all = nlohmann::json::array();
+    for (const auto& [key, view] : m_volumes) {
+        all.push_back(view.fields);
+        all.back().update({{"name", key.first}, {"storage", key.second}});
+    }
+    return {{"volumes", std::move(all)}, {"left_out", left_out}, {"warnings", std::move(warnings)}};
 }
 
 }  // namespace peerd
