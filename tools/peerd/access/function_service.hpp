@@ -1,13 +1,36 @@
 // What a daemon does for Python's functions, whose replicas have no login. tools/python/README.md lists the requests.
 #pragma once
 
-#include <peerd/access/run_values.hpp>
 #include <peerd/access/stored_calls.hpp>
 #include <peerd/storage/job_volumes.hpp>
 
+#include <chrono>
 #include <deque>
+#include <map>
+#include <mutex>
+#include <string>
 
 namespace peerd {
+
+/// The values and secrets that the script of `app.run()` has for its replicas. They are never written to a disk.
+/// Thread-safe. It keeps up to 2 GiB for each owner, and forgets those of a script that has been silent for ten minutes.
+class run_values {
+public:
+    /// Takes a request of the script: `keep` with `key` and `text`, or `retain` with `keys`, which drops all others and returns the missing ones.
+    nlohmann::json change(const std::string& run, const function_request& request);
+    /// Returns null if there is none.
+    nlohmann::json find(const std::string& run, const std::string& key);
+
+private:
+    struct kept {
+        std::map<std::string, std::string> texts;
+        std::size_t bytes = 0;
+        std::chrono::steady_clock::time_point used;
+    };
+
+    std::mutex m_mutex;
+    std::map<std::string, kept> m_runs;
+};
 
 /// Thread-safe.
 class function_service {

@@ -10,14 +10,11 @@
 #include <peerd/jobs/job_service.hpp>
 #include <peerd/records/record_json.hpp>
 
+#include <covey/app/impl/support.hpp>
 #include <covey/call/expose.hpp>
 #include <covey/call/remote.hpp>
 #include <covey/task/schedule.hpp>
 #include <covey/task/timeout.hpp>
-
-#include <openssl/rand.h>
-
-#include <array>
 
 #include <sys/socket.h>
 #include <sys/un.h>
@@ -31,12 +28,6 @@ namespace {
 /// "SOCKET SECRET"
 constexpr const char* job_login_variable = "COVEY_JOB_LOGIN";
 constexpr std::chrono::hours job_login_lifetime{7 * 24}, job_login_reuse{24};
-
-std::string random_digits_for_login() {
-    std::array<unsigned char, 16> bytes{};
-    if (RAND_bytes(bytes.data(), static_cast<int>(bytes.size())) != 1) throw std::runtime_error("the random generator has failed");
-    return to_hex(std::as_bytes(std::span(bytes)));
-}
 
 /// Calls bind or connect.
 bool use_abstract_name(int (*operation)(int, const sockaddr*, socklen_t), const descriptor& socket, const std::string& name) {
@@ -97,11 +88,11 @@ nlohmann::json ask_for_job_login(const std::string& variable) {
 void job_logins::add_to_job(const job_spec& spec, launch_options& launch) {
     if (is_replica_id(spec.id)) return;
     const auto job = std::make_shared<const std::string>(array_of_batch(spec.id));
-    const std::string secret = random_digits_for_login();
+    const std::string secret = covey::app::detail::random_key();
     const std::lock_guard lock(m_mutex);
     if (!m_listener) {
         descriptor listener(socket(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC | SOCK_NONBLOCK, 0));
-        m_socket_name = "covey-login-" + random_digits_for_login();
+        m_socket_name = "covey-login-" + covey::app::detail::random_key();
         if (!use_abstract_name(::bind, listener, m_socket_name) || listen(listener.get(), SOMAXCONN) != 0)
             throw_errno("the socket for logins");
         m_listener = std::move(listener);

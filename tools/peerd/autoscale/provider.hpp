@@ -58,8 +58,6 @@ std::unique_ptr<provider> make_provider(const autoscale_config& config);
 // ---- for the providers
 
 std::unique_ptr<provider> make_local_provider(const provider_config& config);
-std::unique_ptr<provider> make_slurm_provider(const provider_config& config);
-std::unique_ptr<provider> make_commands_provider(const provider_config& config);
 std::unique_ptr<provider> make_kubernetes_provider(const provider_config& config, const std::string& owner);
 
 /// Returns the command of the node's daemon, without --state-dir. `shares_files`: the node sees the autoscaler's peerd and key file.
