@@ -2,7 +2,7 @@
 if(NOT TARGET covey::tune)
   return()
 endif()
-add_executable(covey-tune arguments.cpp best_checkpoint.cpp checkpoint_collector.cpp main.cpp settings.cpp summary.cpp unsent_variables.cpp)
+add_executable(covey-tune arguments.cpp checkpoint_collector.cpp main.cpp settings.cpp summary.cpp unsent_variables.cpp)
 target_include_directories(covey-tune PRIVATE ..)
 target_link_libraries(covey-tune PRIVATE covey::compiled covey::tune CLI11::CLI11 nlohmann_json::nlohmann_json)
 target_compile_options(covey-tune PRIVATE $<IF:$<STREQUAL:${COVEY_SANITIZE},none>,$<$<CONFIG:Release>:-Os>,-O0>

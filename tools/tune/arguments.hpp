@@ -1,6 +1,8 @@
 // The command line of covey-tune.
 #pragma once
 
+#include <covey/tune/program.hpp>
+
 #include <span>
 #include <stdexcept>
 #include <string>
@@ -38,5 +40,19 @@ struct arguments {
 };
 
 std::string help_text();
+
+/// What the options mean.
+struct settings {
+    /// Throws usage_error.
+    static settings from(const arguments& given);
+
+    covey::tune::options how;
+    covey::tune::program what;
+    std::string folder{};
+};
+
+/// Throws usage_error if the command or a text file among its words reads variables that are set here and not by `--env`. Names no
+/// values. Blocks.
+void refuse_unsent_variables(const arguments& given);
 
 }  // namespace covey_tune

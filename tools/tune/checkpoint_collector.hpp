@@ -1,12 +1,25 @@
 // Copies the checkpoints of the leading trials here while a study runs, so that they outlast their hosts.
 #pragma once
 
-#include <tune/best_checkpoint.hpp>
+#include <tune/arguments.hpp>
+
+#include <covey/peer.hpp>
 
 #include <map>
 #include <mutex>
+#include <optional>
 
 namespace covey_tune {
+
+struct best_checkpoint {
+    std::string path;  ///< absolute
+    double value = 0;
+};
+
+/// Returns the trial's best checkpoint if this host has it. Blocks.
+std::optional<best_checkpoint> find_best(const covey::tune::trial_record& trial);
+/// Makes the link `best` in the folder lead to a checkpoint, and a second one that has its extension. Returns true if it does. Blocks.
+bool link_best(const std::string& folder, const best_checkpoint& best);
 
 using checkpoints_by_trial = std::map<std::size_t, best_checkpoint>;
 

@@ -1,7 +1,8 @@
 // covey-tune [OPTIONS] COMMAND: tunes any command, on this machine or on a cluster.
+#include <tune/arguments.hpp>
 #include <tune/summary.hpp>
-#include <tune/unsent_variables.hpp>
 
+#include <covey/core/detail/child_process.hpp>
 #include <covey/run.hpp>
 #include <covey/sched/blocking.hpp>
 #include <covey/tune/detail/program_hooks.hpp>
@@ -9,14 +10,14 @@
 #include <covey/util/files.hpp>
 #include <covey/util/text.hpp>
 
-#include <unistd.h>
-
 #include <algorithm>
 #include <csignal>
 #include <cstdio>
 #include <cstring>
 #include <filesystem>
 #include <thread>
+
+#include <unistd.h>
 
 namespace covey_tune {
 
@@ -160,9 +161,7 @@ int run_with_peerd(arguments given) {
     words.push_back(self.string());
     given.options.push_back({"launched", {}});
     for (std::string& each : given.words()) words.push_back(std::move(each));
-    std::vector<char*> pointers(words.size() + 1);
-    std::transform(words.begin(), words.end(), pointers.begin(), [](std::string& each) { return each.data(); });
-    ::execvp(pointers.front(), pointers.data());
+    ::execvp(words[0].c_str(), covey::detail::pointers_to(words).data());
     return refuse(std::string("several peers need peerd beside this program or in PATH: ") + std::strerror(errno), given.has("json"),
                   failed);
 }

@@ -1,4 +1,5 @@
-#include <tune/settings.hpp>
+// What the options of covey-tune mean.
+#include <tune/arguments.hpp>
 
 #include <covey/core/detail/setting_numbers.hpp>
 #include <covey/core/detail/setting_text.hpp>

@@ -1,11 +1,13 @@
-#include <tune/unsent_variables.hpp>
+// The caller's environment stays on its machine, which a command may not expect.
+#include <set>
+
+#include <tune/arguments.hpp>
 
 #include <algorithm>
 #include <cctype>
 #include <cstdlib>
 #include <filesystem>
 #include <fstream>
-#include <set>
 #include <sstream>
 
 namespace covey_tune {
