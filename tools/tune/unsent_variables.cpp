@@ -1,13 +1,11 @@
 // The caller's environment stays on its machine, which a command may not expect.
-#include <set>
-
 #include <tune/arguments.hpp>
 
-#include <algorithm>
 #include <cctype>
 #include <cstdlib>
 #include <filesystem>
 #include <fstream>
+#include <set>
 #include <sstream>
 
 namespace covey_tune {

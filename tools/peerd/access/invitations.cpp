@@ -16,7 +16,6 @@
 #include <openssl/pem.h>
 #include <openssl/x509.h>
 
-#include <algorithm>
 #include <array>
 
 namespace peerd {

@@ -14,6 +14,7 @@
 #include <cstdio>
 #include <filesystem>
 #include <fstream>
+#include <ranges>
 #include <utility>
 
 namespace peerd {
@@ -134,9 +135,7 @@ std::map<std::string, launcher_demand> scaled_cluster::launcher_demands(const st
 }
 
 std::vector<covey::node_type> node_types_of(const scaling_rules& rules) {
-    std::vector<covey::node_type> types(rules.types.size());
-    std::transform(rules.types.begin(), rules.types.end(), types.begin(), [](const node_rule& rule) { return rule.type; });
-    return types;
+    return rules.types | std::views::transform(&node_rule::type) | std::ranges::to<std::vector>();
 }
 
 std::string describe_unsuited(const std::string& job) {

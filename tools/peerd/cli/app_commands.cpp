@@ -4,16 +4,9 @@
 #include <peerd/cli/submit.hpp>
 #include <peerd/client/schedules.hpp>
 #include <peerd/client/volume_client.hpp>
-#include <peerd/common/text.hpp>
 #include <peerd/records/record_changes.hpp>
 #include <peerd/relay/relay.hpp>
 
-#include <covey/call/remote.hpp>
-
-#include <nlohmann/json.hpp>
-
-#include <algorithm>
-#include <array>
 #include <cstdio>
 
 namespace peerd {

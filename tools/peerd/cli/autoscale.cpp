@@ -2,10 +2,7 @@
 #include <peerd/autoscale/autoscale_names.hpp>
 #include <peerd/autoscale/autoscaler.hpp>
 #include <peerd/cli/command_line.hpp>
-#include <peerd/common/text.hpp>
 #include <peerd/launch/process_group.hpp>
-
-#include <nlohmann/json.hpp>
 
 #include <algorithm>
 #include <cstdio>

@@ -2,13 +2,10 @@
 #include <peerd/access/invitations.hpp>
 #include <peerd/cli/command_line.hpp>
 #include <peerd/common/owners.hpp>
-#include <peerd/common/text.hpp>
 
 #include <covey/core/error.hpp>
 #include <covey/net/authority.hpp>
 #include <covey/net/detail/files.hpp>
-
-#include <nlohmann/json.hpp>
 
 #include <cstdio>
 #include <filesystem>

@@ -1,7 +1,6 @@
 #include <peerd/cli/command_line.hpp>
 
 #include <peerd/cli/logins.hpp>
-#include <peerd/common/failure.hpp>
 #include <peerd/observe/job_sources.hpp>
 
 #include <covey/core/detail/setting_numbers.hpp>

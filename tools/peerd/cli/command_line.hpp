@@ -144,7 +144,7 @@ inline CLI::Option* add_seconds(CLI::App& command, const char* name, unsigned& v
 
 /// Each adds a command, or a few that belong together.
 using command_adder = void(command_line& line);
-command_adder add_run, add_submit, add_ps, add_jobs, add_exec, add_sandbox;
+command_adder add_run, add_submit, add_rerun, add_ps, add_jobs, add_exec, add_sandbox;
 command_adder add_apps, add_schedules, add_secrets, add_control;
 command_adder add_volumes, add_journals;
 command_adder add_up, add_autoscale, add_drain, add_members, add_state;

@@ -1,7 +1,6 @@
 // `peerd dashboard`: a mesh for people, as a page, and for Prometheus.
 #include <peerd/cli/command_line.hpp>
 #include <peerd/cli/embedded_files.hpp>
-#include <peerd/common/failure.hpp>
 #include <peerd/launch/process_group.hpp>
 #include <peerd/observe/watch.hpp>
 

@@ -2,9 +2,7 @@
 #include <peerd/bundles/program_store.hpp>
 #include <peerd/cli/command_line.hpp>
 #include <peerd/cli/logins.hpp>
-#include <peerd/common/failure.hpp>
 #include <peerd/common/observer.hpp>
-#include <peerd/common/text.hpp>
 #include <peerd/hosting/cgroup_tree.hpp>
 #include <peerd/hosting/deploy.hpp>
 #include <peerd/hosting/gpu_checks.hpp>
@@ -21,8 +19,6 @@
 #include <covey/fabric/port.hpp>
 #include <covey/sched/default_pool.hpp>
 #endif
-
-#include <nlohmann/json.hpp>
 
 #include <cerrno>
 #include <chrono>

@@ -2,19 +2,15 @@
 #include <peerd/cli/command_line.hpp>
 #include <peerd/cli/logins.hpp>
 #include <peerd/client/volumes.hpp>
-#include <peerd/common/failure.hpp>
 #include <peerd/common/observer.hpp>
-#include <peerd/common/text.hpp>
 #include <peerd/hosting/deploy.hpp>
 #include <peerd/hosting/drain.hpp>
-#include <peerd/jobs/job_client.hpp>
 
 #include <covey/call/remote.hpp>
 
 #include <algorithm>
 #include <cstdio>
 #include <set>
-#include <stdexcept>
 #include <thread>
 
 namespace peerd {

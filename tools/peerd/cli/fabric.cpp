@@ -1,9 +1,7 @@
 // `peerd fabric`: which RDMA providers this machine has, which one covey takes, and why not the others.
 #include <peerd/cli/command_line.hpp>
-#include <peerd/common/text.hpp>
 
 #ifdef COVEY_HAVE_FABRIC
-#include <covey/core/error.hpp>
 #include <covey/fabric/detail/host.hpp>
 #include <covey/fabric/objects.hpp>
 #include <covey/fabric/provider.hpp>
@@ -12,8 +10,6 @@
 #ifdef COVEY_HAVE_GPUDIRECT
 #include <covey/util/tool.hpp>
 #endif
-
-#include <nlohmann/json.hpp>
 
 #include <cstdio>
 #include <memory>

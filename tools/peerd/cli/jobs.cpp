@@ -4,15 +4,10 @@
 #include <peerd/cli/json_results.hpp>
 #include <peerd/cli/submit.hpp>
 #include <peerd/common/log_printer.hpp>
-#include <peerd/common/text.hpp>
-#include <peerd/jobs/job_client.hpp>
 #include <peerd/jobs/job_service.hpp>
-#include <peerd/launch/process.hpp>
 
 #include <covey/call/remote.hpp>
 #include <covey/task/when_all.hpp>
-
-#include <nlohmann/json.hpp>
 
 #include <algorithm>
 #include <cstdio>

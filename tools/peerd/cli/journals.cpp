@@ -1,8 +1,6 @@
 // `peerd journal` and `peerd queue`.
 #include <peerd/cli/command_line.hpp>
 #include <peerd/client/storage_client.hpp>
-#include <peerd/common/failure.hpp>
-#include <peerd/common/text.hpp>
 #include <peerd/launch/job_report.hpp>
 #include <peerd/storage/journals.hpp>
 
@@ -10,8 +8,6 @@
 #include <covey/durable/detail/operations.hpp>
 #include <covey/wire/codec.hpp>
 #include <covey/wire/schema.hpp>
-
-#include <nlohmann/json.hpp>
 
 #include <cstdio>
 #include <list>

@@ -1,15 +1,11 @@
 // `peerd keys`: lists and exchanges the keys of a mesh.
 #include <peerd/cli/command_line.hpp>
 #include <peerd/common/callers.hpp>
-#include <peerd/common/failure.hpp>
 #include <peerd/common/observer.hpp>
-#include <peerd/common/text.hpp>
 
 #include <covey/core/error.hpp>
 #include <covey/mesh/key_ring.hpp>
 #include <covey/net/key.hpp>
-
-#include <nlohmann/json.hpp>
 
 #include <algorithm>
 #include <cstdio>

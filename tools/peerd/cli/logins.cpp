@@ -16,7 +16,6 @@
 #include <filesystem>
 #include <fstream>
 
-#include <netdb.h>
 #include <sys/socket.h>
 
 namespace peerd {

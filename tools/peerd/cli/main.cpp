@@ -2,7 +2,6 @@
 #include <peerd/cli/command_line.hpp>
 #include <peerd/cli/json_results.hpp>
 #include <peerd/cli/logins.hpp>
-#include <peerd/launch/process.hpp>
 
 #include <covey/core/config.hpp>
 #include <covey/core/detail/variables.hpp>
@@ -111,7 +110,7 @@ void add_commands(peerd::command_line& line, std::string_view first_argument) {
     for (const auto& [name, add] : repeated) {
         if (name == first_argument) return add(line);
     }
-    add_group(line, "Jobs", {add_run, add_submit, add_ps, add_jobs, add_exec, add_sandbox});
+    add_group(line, "Jobs", {add_run, add_submit, add_rerun, add_ps, add_jobs, add_exec, add_sandbox});
     add_group(line, "Services", {add_apps, add_schedules, add_secrets});
     add_group(line, "Storage", {add_volumes, add_journals});
     add_group(line, "Cluster", {add_setup, add_up, add_autoscale, add_drain, add_members, add_state, add_quotas});

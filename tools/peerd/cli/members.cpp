@@ -1,16 +1,12 @@
 // `peerd members`, `peerd names` and `peerd settings`.
 #include <peerd/cli/command_line.hpp>
 #include <peerd/common/observer.hpp>
-#include <peerd/common/text.hpp>
 #include <peerd/observe/picture.hpp>
 
 #include <covey/actor/names.hpp>
 #include <covey/mesh/settings.hpp>
 
-#include <nlohmann/json.hpp>
-
 #include <algorithm>
-#include <cstdio>
 #include <string>
 #include <vector>
 

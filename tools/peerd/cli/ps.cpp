@@ -3,16 +3,12 @@
 #include <peerd/cli/job_filter.hpp>
 #include <peerd/cli/json_results.hpp>
 #include <peerd/client/volume_client.hpp>
-#include <peerd/common/text.hpp>
 #include <peerd/hosting/deploy.hpp>
 #include <peerd/jobs/cost.hpp>
 #include <peerd/jobs/job_arrays.hpp>
-#include <peerd/jobs/job_client.hpp>
 #include <peerd/jobs/job_growth.hpp>
 #include <peerd/launch/job_monitor.hpp>
 #include <peerd/launch/job_report.hpp>
-
-#include <nlohmann/json.hpp>
 
 #include <algorithm>
 #include <cstdio>

@@ -6,8 +6,6 @@
 #include <peerd/jobs/job_service.hpp>
 #include <peerd/jobs/log_follower.hpp>
 
-#include <covey/call/remote.hpp>
-
 #include <algorithm>
 #include <cstdio>
 #include <map>

@@ -1,15 +1,10 @@
 // `peerd schedule`.
 #include <peerd/cli/json_results.hpp>
 #include <peerd/cli/submit.hpp>
-#include <peerd/common/text.hpp>
 #include <peerd/launch/job_monitor.hpp>
-#include <peerd/launch/process.hpp>
 #include <peerd/records/record_changes.hpp>
 
-#include <nlohmann/json.hpp>
-
 #include <cstdio>
-#include <ctime>
 
 namespace peerd {
 

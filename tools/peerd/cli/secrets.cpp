@@ -2,13 +2,7 @@
 #include <peerd/apps/stored_formats.hpp>
 #include <peerd/cli/command_line.hpp>
 #include <peerd/client/secrets.hpp>
-#include <peerd/common/failure.hpp>
-#include <peerd/common/text.hpp>
-#include <peerd/jobs/job_client.hpp>
 
-#include <nlohmann/json.hpp>
-
-#include <algorithm>
 #include <cstdio>
 
 #include <unistd.h>

@@ -2,12 +2,9 @@
 #include <peerd/access/accounts.hpp>
 #include <peerd/cli/command_line.hpp>
 #include <peerd/cli/logins.hpp>
-#include <peerd/common/failure.hpp>
 #include <peerd/daemon/daemon.hpp>
 #include <peerd/hosting/confinement.hpp>
-#include <peerd/jobs/job_client.hpp>
 #include <peerd/launch/job_report.hpp>
-#include <peerd/launch/process.hpp>
 #include <peerd/records/state_origin.hpp>
 
 #include <covey/net/key.hpp>

@@ -3,12 +3,9 @@
 #include <peerd/access/rights.hpp>
 #include <peerd/apps/secrets.hpp>
 #include <peerd/cli/command_line.hpp>
-#include <peerd/common/failure.hpp>
-#include <peerd/jobs/job_client.hpp>
 #include <peerd/jobs/job_service.hpp>
 #include <peerd/jobs/restored_access.hpp>
 #include <peerd/jobs/shares.hpp>
-#include <peerd/launch/process.hpp>
 #include <peerd/storage/volume_catalog.hpp>
 
 #include <algorithm>

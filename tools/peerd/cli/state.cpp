@@ -2,13 +2,9 @@
 #include <peerd/access/rights.hpp>
 #include <peerd/apps/app_records.hpp>
 #include <peerd/cli/command_line.hpp>
-#include <peerd/common/text.hpp>
 #include <peerd/jobs/backup.hpp>
 #include <peerd/jobs/job_agent.hpp>
-#include <peerd/jobs/job_client.hpp>
 #include <peerd/jobs/job_service.hpp>
-
-#include <nlohmann/json.hpp>
 
 #include <algorithm>
 #include <cstdio>

@@ -5,20 +5,13 @@
 #include <peerd/attach/held_job.hpp>
 #include <peerd/attach/terminal_client.hpp>
 #include <peerd/cli/json_results.hpp>
-#include <peerd/common/text.hpp>
 #include <peerd/hosting/rank_spread.hpp>
 #include <peerd/jobs/job_arrays.hpp>
-#include <peerd/jobs/job_client.hpp>
 #include <peerd/jobs/job_ranks.hpp>
 #include <peerd/jobs/job_service.hpp>
 #include <peerd/jobs/log_follower.hpp>
 #include <peerd/jobs/task_set.hpp>
 
-#include <covey/call/remote.hpp>
-
-#include <nlohmann/json.hpp>
-
-#include <algorithm>
 #include <cstdio>
 
 #include <sys/ioctl.h>
@@ -337,7 +330,6 @@ void add_submit(command_line& line) {
     auto [wait, awaited] = line.add<wait_command>("wait", "Wait for a submitted job to end, and return its exit code", run_wait);
     wait.add_option("JOB", awaited.id, "The job's id")->required()->check(check_by(check_job_id));
     add_mesh_options(wait, awaited.mesh, "a JSON object");
-    add_rerun(line);
 }
 
 }  // namespace peerd

@@ -57,8 +57,6 @@ std::set<std::string> given_options(const CLI::App& command);
 
 /// Submits a new job that this command is to hold.
 job_record submit_held_job(observer& looking, const submit_options& options, const std::vector<std::string>& argv);
-/// Adds `peerd rerun`.
-void add_rerun(command_line& line);
 /// Prints how a job has ended, and returns its exit code.
 int report_job_end(const job_record& job, bool json);
 

@@ -1,11 +1,8 @@
 // `peerd top`: a mesh and its jobs, live in a terminal or once as text.
 #include <peerd/cli/command_line.hpp>
-#include <peerd/common/text.hpp>
 #include <peerd/observe/screen.hpp>
 #include <peerd/observe/top_page.hpp>
 #include <peerd/observe/watch.hpp>
-
-#include <nlohmann/json.hpp>
 
 #include <algorithm>
 #include <chrono>

@@ -2,14 +2,11 @@
 #include <peerd/cli/command_line.hpp>
 #include <peerd/cli/json_results.hpp>
 #include <peerd/client/volume_client.hpp>
-#include <peerd/common/text.hpp>
 #include <peerd/daemon/upgrade_notes.hpp>
 #include <peerd/jobs/volume_mounts.hpp>
 #include <peerd/records/record_store.hpp>
 #include <peerd/storage/kept_access.hpp>
 #include <peerd/storage/volume_retention.hpp>
-
-#include <nlohmann/json.hpp>
 
 #include <cstdio>
 #include <filesystem>

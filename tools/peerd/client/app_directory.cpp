@@ -2,9 +2,7 @@
 
 #include <peerd/apps/app_logs.hpp>
 #include <peerd/apps/gateway_credentials.hpp>
-#include <peerd/common/text.hpp>
 
-#include <cstdio>
 #include <future>
 
 namespace peerd {

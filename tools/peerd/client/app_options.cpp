@@ -5,7 +5,6 @@
 #include <peerd/common/text.hpp>
 
 #include <algorithm>
-#include <cstdio>
 
 namespace peerd {
 

@@ -10,7 +10,6 @@
 
 #include <array>
 #include <atomic>
-#include <cstdio>
 #include <future>
 
 namespace peerd::client {

@@ -5,7 +5,6 @@
 
 #include <covey/task/schedule.hpp>
 
-#include <cstdio>
 #include <thread>
 
 namespace peerd::client {

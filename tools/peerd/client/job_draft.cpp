@@ -13,7 +13,6 @@
 #include <peerd/launch/job_monitor.hpp>
 
 #include <algorithm>
-#include <cstdio>
 #include <fstream>
 #include <iostream>
 

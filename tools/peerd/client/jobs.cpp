@@ -8,7 +8,6 @@
 
 #include <covey/call/remote.hpp>
 
-#include <cstdio>
 #include <cstdlib>
 #include <map>
 #include <set>

@@ -2,9 +2,6 @@
 
 #include <peerd/launch/job_monitor.hpp>
 
-#include <algorithm>
-#include <cstdio>
-
 namespace peerd::client {
 
 namespace {

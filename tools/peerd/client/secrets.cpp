@@ -3,8 +3,6 @@
 #include <peerd/apps/secrets.hpp>
 #include <peerd/client/app_directory.hpp>
 
-#include <cstdio>
-
 namespace peerd::client {
 
 namespace {

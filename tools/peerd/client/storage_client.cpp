@@ -4,8 +4,6 @@
 
 #include <covey/durable/detail/volume_transfer.hpp>
 
-#include <cstdio>
-
 namespace peerd {
 
 storage_client::storage_client(observer& looking, std::string chosen)

@@ -6,10 +6,8 @@
 
 #include <algorithm>
 #include <array>
-#include <cstdio>
 #include <ctime>
 #include <filesystem>
-#include <set>
 
 namespace peerd {
 

@@ -1,17 +1,20 @@
 // Stores, fetches and deletes the files of a volume, and keeps a database together with its journals.
 #include <peerd/bundles/special_files.hpp>
-#include <peerd/client/held_folder.hpp>
+#include <peerd/client/jobs.hpp>
 #include <peerd/client/volumes.hpp>
 #include <peerd/common/failure.hpp>
 #include <peerd/common/text.hpp>
+#include <peerd/storage/volume_changes.hpp>
 
 #include <covey/durable/detail/volume_rules.hpp>
 #include <covey/durable/error.hpp>
 
+#include <condition_variable>
 #include <cstdio>
 #include <ctime>
 #include <filesystem>
 #include <list>
+#include <thread>
 
 #include <sys/stat.h>
 
@@ -232,6 +235,74 @@ void fetch_into(storage_client& client, const volumes::volume_store& volume, vol
     }
 }
 
+/// While it exists, no job or app writes the folder. Apps start again when it is destroyed.
+class held_folder {
+public:
+    /// Waits for the running jobs and for the apps to stop, and then refreshes the store. `what`: such as "a restore". Throws
+    /// failure_code::conflict in a job that writes the folder itself.
+    held_folder(storage_client& client, named_volume& volume, std::string folder, std::string what)
+        : m_client(client), m_id(random_id()), m_wanted{volume.name, std::move(folder), std::move(what), {}, enclosing_job().value_or("")} {
+        m_renewer = std::jthread([this](const std::stop_token& stop) {
+            std::mutex unshared;
+            std::unique_lock lock(unshared);
+            std::condition_variable_any never;
+            while (!never.wait_for(lock, stop, std::chrono::seconds(5), [&stop] { return stop.stop_requested(); })) {
+                try {
+                    ask(hold_action::renew);
+                } catch (const std::exception&) {
+                    // The next one may still be in time.
+                }
+            }
+        });
+        try {
+            await_turn(volume);
+        } catch (...) {
+            release();
+            throw;
+        }
+    }
+    held_folder(const held_folder&) = delete;
+    held_folder& operator=(const held_folder&) = delete;
+    ~held_folder() { release(); }
+
+    /// Throws if the daemons have given it up, as they do after this process was suspended.
+    void confirm() {
+        if (!ask(hold_action::look).hold.is_granted)
+            throw_failure(failure_code::conflict, "this command was silent for too long, and others have gone on with the volume",
+                          "repeat it");
+    }
+
+private:
+    hold_answer ask(hold_action what) { return m_client.ask(hold_volume, m_id, m_wanted, what); }
+
+    void await_turn(named_volume& volume) {
+        using namespace std::chrono_literals;
+        const std::chrono::milliseconds began = steady_ms();
+        std::string told;
+        hold_answer answer;
+        while (!(answer = ask(hold_action::look)).hold.is_granted) {
+            const std::string reason = printable(answer.hold.reason);
+            if (answer.hold.is_refused) throw_failure(failure_code::conflict, "cannot change " + reason);
+            if (std::exchange(told, reason) != reason && !reason.empty()) tell_user("waits for ", reason);
+            std::this_thread::sleep_for(std::clamp<std::chrono::milliseconds>((steady_ms() - began) / 5, 2ms, 500ms));
+        }
+        m_client.self().run(volume.store.value().refresh());
+        m_client.self().run(volume.store.value().add_fences(std::move(answer.fences)));
+    }
+
+    void release() noexcept try {
+        m_renewer = {};
+        ask(hold_action::release);
+    } catch (const std::exception&) {
+        // It expires.
+    }
+
+    storage_client& m_client;
+    const std::uint64_t m_id;
+    const volume_hold m_wanted;
+    std::jthread m_renewer;
+};
+
 /// One `put`. It stores the contents first, so that it has a folder to itself only for a moment.
 class file_upload {
 public:
@@ -382,6 +453,18 @@ file_count remove_path(storage_client& client, const storage_site& site, const s
     hold.confirm();
     client.self().run(volume.commit(&removals));
     return {options.name, volume.version(), count_files(chosen)};
+}
+
+file_count restore_files(storage_client& client, const storage_options& options) {
+    named_volume found = find_named_volume(client, options);
+    if (!found.version)
+        throw_failure(failure_code::bad_argument, "no version is named",
+                      "write " + printable(found.name) + "@VERSION, as `peerd volume history` lists them");
+    volumes::volume_store& volume = found.store.value();
+    client.self().run(volume.files_at(*found.version));
+    const held_folder hold(client, found, {}, "a restore");
+    const std::size_t count = client.self().run(volumes::restore_version(&volume, *found.version));
+    return {found.name, volume.version(), count};
 }
 
 file_count get_files(storage_client& client, const storage_options& options, std::FILE* stream) {

@@ -1,7 +1,6 @@
 #include <peerd/client/volumes.hpp>
 
 #include <peerd/bundles/named_files.hpp>
-#include <peerd/client/held_folder.hpp>
 #include <peerd/jobs/volume_mounts.hpp>
 #include <peerd/storage/volume_retention.hpp>
 #include <peerd/volumes/counted_storage.hpp>
@@ -106,18 +105,6 @@ file_count remove_files(storage_client& client, const storage_options& options) 
     delete_whole_volume(client, store, options.name);
     client.ask(forget_volume, options.name, site.daemon);
     return {options.name};
-}
-
-file_count restore_files(storage_client& client, const storage_options& options) {
-    named_volume found = find_named_volume(client, options);
-    if (!found.version)
-        throw_failure(failure_code::bad_argument, "no version is named",
-                      "write " + printable(found.name) + "@VERSION, as `peerd volume history` lists them");
-    volumes::volume_store& volume = found.store.value();
-    client.self().run(volume.files_at(*found.version));
-    const held_folder hold(client, found, {}, "a restore");
-    const std::size_t count = client.self().run(volumes::restore_version(&volume, *found.version));
-    return {found.name, volume.version(), count};
 }
 
 pruned_volume prune_versions(storage_client& client, const storage_options& options) {

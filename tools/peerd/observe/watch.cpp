@@ -1,11 +1,9 @@
 #include <peerd/observe/watch.hpp>
 
-#include <peerd/observe/job_sources.hpp>
 #include <peerd/records/record_store.hpp>
 
 #include <nlohmann/json.hpp>
 
-#include <algorithm>
 #include <exception>
 #include <utility>
 
