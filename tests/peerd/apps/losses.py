@@ -237,6 +237,9 @@ def variables():
         assert ("--env X has no effect" in deploy(*options)) == (options == both)
         assert returned(status_of("web")["url"], "{X}") == value
     assert "--env X has no effect" in said("submit", *both, "--", "/bin/sh", "-c", 'test "$X" = hidden')
+    plain = ["deploy", "--name", "open", "--dry-run", "--env", "COVEY_HTTP_TOKEN=plain"]
+    assert "checks no token that --env sets" in peerd(*plain, "/bin/true", code=2)
+    peerd(*plain, "--allow-unauthenticated", "/bin/true")
     deploy(*GUARDED)
     assert "has no effect" in deploy("--env", "COVEY_HTTP_TOKEN=plain")
 

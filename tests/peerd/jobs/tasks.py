@@ -154,6 +154,14 @@ def child_volumes():
     said = alice.result("submit", "--commit-every", "0", "--volume", "data=data", "sh", "-c", script, PEERD, "second")
     assert said.stdout == "first\n" and "may not see what this job has written" in said.stderr, said
 
+    # A file in place of the folder of chunks makes the commit fail.
+    script = 'rm -rf "$1"; touch "$1"; echo new > data/input; "$0" submit --id child --volume own=data:ro true; code=$?; rm "$1"; exit $code'
+    cluster.admin("volume", "put", "own", write("input", "old"))
+    chunks = Path("storage/volumes/own/chunks").resolve()
+    errors = cluster.admin("submit", "--commit-every", "1h", "--volume", "own=data", "sh", "-c", script, PEERD, str(chunks), code=1)
+    assert "would not see what this job has written" in errors, errors
+    assert "no job child" in cluster.admin("wait", "child", code=1)
+
 
 def leftovers():
     cluster = Cluster()

@@ -97,7 +97,8 @@ app_options with_implied_options(app_options options) {
 void check_deploy_options(const app_options& options) {
     const gateway_settings& gateway = options.job.spec.settings.gateway;
     const bool has_common_token = !find_token_secret(options.build.secrets).empty(), has_token = has_common_token || gateway.token_secret;
-    const std::array<std::pair<bool, const char*>, 5> conflicts{
+    const bool has_plain_token = sets_variable_of(options.job.environment, token_secret);
+    const std::array<std::pair<bool, const char*>, 6> conflicts{
         {{options.replicas.max < options.replicas.min, "--max must be at least --min"},
          {options.replicas.health == no_health_check && options.job.given.contains("--health-timeout"),
           "--health-timeout has no effect with --health none; leave out one of them"},
@@ -105,6 +106,8 @@ void check_deploy_options(const app_options& options) {
           "--public has no effect without --secret COVEY_HTTP_TOKEN or --token-secret; leave it out, or --unset public"},
          {has_common_token && gateway.token_secret,
           "--token-secret takes the place of --secret COVEY_HTTP_TOKEN; leave out one of them, or --unset token-secret"},
+         {has_plain_token && !has_token && !options.allow_unauthenticated,
+          "the gateway checks no token that --env sets; use --secret COVEY_HTTP_TOKEN, or add --allow-unauthenticated"},
          {gateway.keeps_prefix && !gateway.prefix, "--keep-prefix needs --prefix"}}};
     for (const auto& [exists, text] : conflicts) {
         if (exists) throw_misuse(text);
@@ -115,9 +118,6 @@ void check_deploy_options(const app_options& options) {
             warn_user("--public ", each, " has no effect, because the kept prefix is part of every path");
     }
     warn_of_hidden_variables(options.job.environment, options.build.secrets);
-    const auto sets_token = [](const std::string& each) { return variable_name(each) == token_secret; };
-    if (std::ranges::any_of(options.job.environment, sets_token) && !has_token)
-        warn_user("the gateway checks a token only with --secret COVEY_HTTP_TOKEN, not with --env");
 }
 
 /// Files and packages belong to a build, and are no settings.

@@ -72,16 +72,15 @@ void commit_parent(observer& looking, const job_settings& child) {
     const job_settings& own = parent->spec.settings;
     const std::set<std::string> written = mounted_names(own, true);
     if (std::ranges::none_of(mounted_names(child, false), [&written](const std::string& each) { return written.contains(each); })) return;
-    std::string obstacle = "it has --commit-every 0";
+    if (own.commit_every_s == 0U)
+        return warn_user("the new job may not see what this job has written to its volumes: it has --commit-every 0");
     try {
-        if (own.commit_every_s != 0U) {
-            running_volumes(looking, *parent).commit();
-            return;
-        }
-    } catch (const std::exception& e) {
-        obstacle = words_of(e);
+        running_volumes(looking, *parent).commit();
+    } catch (const std::exception&) {
+        throw_failure(failure_code::commit_failed,
+                      "the new job would not see what this job has written to its volumes: " + current_failure().cause,
+                      "submit it again once that is resolved");
     }
-    warn_user("the new job may not see what this job has written to its volumes: ", obstacle);
 }
 
 job_draft draft_submission(observer& looking, covey::peer_id daemon, const job_request& request) {
