@@ -7,6 +7,7 @@
 #include <peerd/common/text.hpp>
 #include <peerd/jobs/job_service.hpp>
 #include <peerd/launch/job_report.hpp>
+#include <peerd/launch/process.hpp>
 
 #include <covey/call/detail/certificate_rules.hpp>
 #include <covey/call/expose.hpp>
@@ -142,6 +143,10 @@ std::string certificate_hash(const std::string& pem) {
 
 std::string read_small_file(const std::string& path) {
     return covey::detail::images::read_text(path, covey::net::certificate::file_bytes_max);
+}
+
+std::string file_in_memory(const std::string& text) {
+    return "/proc/self/fd/" + std::to_string(secret_file(text, secret::of_one_child).release());
 }
 
 issuer::issuer(setup how) : m_setup(std::move(how)) { load(); }

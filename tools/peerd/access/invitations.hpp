@@ -51,6 +51,8 @@ struct credentials {
 std::string certificate_hash(const std::string& pem);
 /// Throws std::runtime_error.
 std::string read_small_file(const std::string& path);
+/// Returns the path of a secret file with that text, which lasts until this process ends or starts another program.
+std::string file_in_memory(const std::string& text);
 
 /// Thread-safe. Its functions throw std::runtime_error.
 class issuer {

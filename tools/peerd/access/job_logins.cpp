@@ -65,11 +65,6 @@ covey::task<std::optional<credentials>> ask_authority(record_store& records, std
     co_return std::nullopt;
 }
 
-/// The file lasts as long as this process.
-std::string file_in_memory(const std::string& text) {
-    return "/proc/self/fd/" + std::to_string(secret_file(text, secret::of_one_child).release());
-}
-
 nlohmann::json ask_for_job_login(const std::string& variable) {
     const descriptor daemon(socket(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0));
     const timeval limit{60, 0};

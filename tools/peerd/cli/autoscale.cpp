@@ -65,13 +65,7 @@ nlohmann::json plan_without_acting(const autoscale_config& config, provider& nod
 }
 
 void print_dry_run(const nlohmann::json& plan) {
-    std::vector<std::vector<std::string>> rows{{"NODE", "TYPE", "STATE", "PLAN"}};
-    rows.reserve(1 + plan["nodes"].size());
-    for (const nlohmann::json& node : plan["nodes"]) {
-        const auto text = [&node](const char* key) { return node[key].get<std::string>(); };
-        rows.push_back({text("node"), text("type"), text("state"), text("plan")});
-    }
-    if (rows.size() > 1) print_columns(rows);
+    if (!plan["nodes"].empty()) print_listing(plan["nodes"], {"node", "type", "state", "plan"}, false);
     for (const auto& each : plan["start"].items()) std::printf("would start %d of type %s\n", each.value().get<int>(), each.key().c_str());
     if (plan["start"].empty()) std::puts("would start nothing");
     if (const double price = plan["added_price"].get<double>(); price > 0) std::printf("that adds %g per hour\n", price);

@@ -196,14 +196,18 @@ void add_member_waits(result_table& all, const covey::member& member, const std:
     all.objects.back()["waits"] = std::move(listed);
 }
 
+std::vector<covey::member> workers_by_name(const covey::mesh::view& view) {
+    std::vector<covey::member> members = view.members;
+    std::erase_if(members, [](const covey::member& each) { return each.role() == covey::member_role::observer; });
+    std::ranges::sort(members, {}, &covey::member::name);
+    return members;
+}
+
 void add_job_members(result_table& all, observer* client, const std::string& id, const found_job& job) {
     job_reader reader(id, job);
     const mesh_sample sample = reader.sample(client, job.relays);
     const covey::mesh::view view = view_of(sample);
-    std::vector<covey::member> members = view.members;
-    std::ranges::sort(members, {}, &covey::member::name);
-    for (const covey::member& each : members) {
-        if (each.role() == covey::member_role::observer) continue;
+    for (const covey::member& each : workers_by_name(view)) {
         const auto news = std::ranges::find(sample.news, each.id(), &member_news::from);
         add_running_calls(all, each, reader.calls_of(client, each.id()), view);
         add_member_waits(all, each, news != sample.news.end() ? news->waiting : std::vector<covey::waiting_calls>());
@@ -251,10 +255,7 @@ int run_stack(const calls_options& options) {
     const auto add_mesh = [&](const mesh_options& mesh) {
         observer client(mesh, "peerd-stack");
         const covey::mesh::view view = client.view();
-        std::vector<covey::member> members = view.members;
-        std::sort(members.begin(), members.end(), [](const auto& a, const auto& b) { return a.name() < b.name(); });
-        for (const covey::member& each : members) {
-            if (each.role() == covey::member_role::observer) continue;
+        for (const covey::member& each : workers_by_name(view)) {
             try {
                 client.wait_for(each.id());
                 add_running_calls(all, each, client.self().run(client.self().running_at(each.id())), view);

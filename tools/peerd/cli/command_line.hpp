@@ -61,6 +61,12 @@ struct command_line {
     CLI::App& add_group(const char* name, const char* help) { return *app.add_subcommand(name, help)->require_subcommand(1); }
 };
 
+/// Of a command with one argument.
+struct subject_options {
+    mesh_options mesh;
+    std::string subject;
+};
+
 /// What a command lists, as a table for people and as an array for --json.
 struct result_table {
     explicit result_table(std::vector<std::string> headings) : rows(1, std::move(headings)) {}

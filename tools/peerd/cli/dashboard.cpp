@@ -4,9 +4,9 @@
 #include <peerd/launch/process_group.hpp>
 #include <peerd/observe/watch.hpp>
 
+#include <covey/app/impl/support.hpp>
 #include <covey/core/endpoint.hpp>
 #include <covey/core/error.hpp>
-#include <covey/util/hex.hpp>
 
 #include <httplib.h>
 #include <openssl/crypto.h>
@@ -23,7 +23,6 @@
 #include <fstream>
 #include <functional>
 #include <mutex>
-#include <random>
 #include <string_view>
 #include <thread>
 #include <utility>
@@ -181,11 +180,7 @@ std::string read_token_file(const std::string& path) {
 /// The dashboard reads with its user's keys, so its view is not for the host's other users.
 std::string token_of(const dashboard_options& options) {
     if (!options.token_file.empty()) return read_token_file(options.token_file);
-    if (options.has_no_token) return {};
-    std::random_device random;
-    std::string token;
-    for (int i = 0; i < 4; ++i) token += covey::util::to_hex(random(), 8);
-    return token;
+    return options.has_no_token ? "" : covey::app::detail::random_key();
 }
 
 /// Serves until SIGINT or SIGTERM. Throws covey::error for a bad listen address; a mesh that does not answer is no error.

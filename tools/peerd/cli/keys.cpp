@@ -70,25 +70,15 @@ std::string advice(const key_change& change, const std::string& file) {
     return {};
 }
 
-struct keys_options {
-    mesh_options mesh;
-    std::string key;
-};
-
-struct keygen_options {
-    std::string file;
-    bool json = false;
-};
-
-int run_keygen(const keygen_options& options) {
+int run_keygen(const subject_options& options) {
     const covey::net::cluster_key key = covey::net::cluster_key::generate();
-    key.save(options.file);
+    key.save(options.subject);
     const std::string name = covey::net::to_string(key.fingerprint());
-    if (options.json) {
-        print_json({{"fingerprint", name}, {"file", options.file}});
+    if (options.mesh.json) {
+        print_json({{"fingerprint", name}, {"file", options.subject}});
     } else {
         std::printf("wrote a new key, %s, to %s; copy it to every machine of the cluster, readable by its owner alone\n", name.c_str(),
-                    options.file.c_str());
+                    options.subject.c_str());
     }
     return 0;
 }
@@ -125,11 +115,13 @@ void add_keys(command_line& line) {
         "peerd keys remove THE-OLD-ONES. Each step may be repeated; one that would cut members off is refused.");
     const auto add = [&](key_operation what, const char* name, const char* help) {
         auto [command, options] =
-            line.add<keys_options>(keys, name, help, [what](const keys_options& o) { return run_keys(o.mesh, what, o.key); });
+            line.add<subject_options>(keys, name, help, [what](const subject_options& o) { return run_keys(o.mesh, what, o.subject); });
         if (what == key_operation::install) {
-            command.add_option("FILE", options.key, "The new key, made by peerd keygen")->required();
+            command.add_option("FILE", options.subject, "The new key, made by peerd keygen")->required();
         } else if (what != key_operation::list) {
-            command.add_option("FINGERPRINT", options.key, "As list shows it, 8 hex digits")->required()->check(check_by(fingerprint_of));
+            command.add_option("FINGERPRINT", options.subject, "As list shows it, 8 hex digits")
+                ->required()
+                ->check(check_by(fingerprint_of));
         }
         add_mesh_options(command, options.mesh, "an array");
     };
@@ -139,9 +131,9 @@ void add_keys(command_line& line) {
     add(key_operation::remove, "remove", "Make every member reject an old key");
 
     auto [command, keygen] =
-        line.add<keygen_options>("keygen", "Write a new cluster key into a new file that only its owner can read", run_keygen);
-    command.add_option("FILE", keygen.file, "Output file; must not exist")->required();
-    add_json_option(command, keygen.json, "an object with its fingerprint");
+        line.add<subject_options>("keygen", "Write a new cluster key into a new file that only its owner can read", run_keygen);
+    command.add_option("FILE", keygen.subject, "Output file; must not exist")->required();
+    add_json_option(command, keygen.mesh.json, "an object with its fingerprint");
 }
 
 }  // namespace peerd

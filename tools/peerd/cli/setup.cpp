@@ -134,11 +134,9 @@ int run_init(const setup_options& options, const CLI::App& command) {
     if (own.name == first_administrator)
         throw_failure(failure_code::bad_argument, "the name admin is the first administrator's", "choose another with --name");
     const auto made = covey::net::authority::create("covey authority").own();
-    const descriptor certificate = secret_file(made.certificate, secret::of_one_child),
-                     key = secret_file(made.private_key, secret::of_one_child),
-                     cluster_key = secret_file(covey::net::cluster_key::generate().to_text(), secret::of_one_child);
-    const auto path_of = [](const descriptor& file) { return "/proc/self/fd/" + std::to_string(file.get()); };
-    const issuer by({{own.address, path_of(cluster_key), {{}, {}, path_of(certificate)}, options.up.mesh.cluster}, path_of(key), {}, {}});
+    const std::string cluster_key = file_in_memory(covey::net::cluster_key::generate().to_text());
+    const mesh_options mesh{own.address, cluster_key, {{}, {}, file_in_memory(made.certificate)}, options.up.mesh.cluster};
+    const issuer by({mesh, file_in_memory(made.private_key), {}, {}});
     credentials machine = by.issue(invited::machine, own.name);
     machine.secrets_key = covey::net::cluster_key::generate().to_text();
     const std::string login = save_login(by.issue(invited::administrator, first_administrator), options.up.mesh.cluster);
@@ -171,12 +169,10 @@ covey::peer_id find_authority(observer& looking) {
 }
 
 credentials redeem(const invitation& given, const std::string& machine) {
-    std::vector<descriptor> files;
-    const auto as_file = [&files](const std::string& text) {
-        return "/proc/self/fd/" + std::to_string(files.emplace_back(secret_file(text, secret::of_one_child)).get());
-    };
-    const mesh_options mesh{
-        given.address, {}, {as_file(given.certificate), as_file(given.private_key), as_file(given.authority)}, given.cluster};
+    const mesh_options mesh{given.address,
+                            {},
+                            {file_in_memory(given.certificate), file_in_memory(given.private_key), file_in_memory(given.authority)},
+                            given.cluster};
     std::optional<invitation_terms> terms;
     try {
         terms = terms_of(covey::net::certificate::load(mesh.certificates)->name());

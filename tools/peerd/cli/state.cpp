@@ -87,17 +87,12 @@ int run_state(const mesh_options& options) {
     return worked;
 }
 
-struct backup_options {
-    mesh_options mesh;
-    std::string directory;
-};
-
-int run_backup(const backup_options& options) {
+int run_backup(const subject_options& options) {
     observer looking(options.mesh, "peerd-backup");
-    const backup_summary saved = write_backup(looking, options.directory);
-    move_gateways_to_backup(options.directory);
+    const backup_summary saved = write_backup(looking, options.subject);
+    move_gateways_to_backup(options.subject);
     std::printf("saved %zu records and %zu files; to restore them, run `peerd up --recover --state-dir` on a copy of %s\n", saved.records,
-                saved.files, options.directory.c_str());
+                saved.files, options.subject.c_str());
     std::puts("volumes and journals are not included: copy the daemons' --storage, by default storage/ in each state directory");
     return worked;
 }
@@ -109,8 +104,8 @@ void add_state(command_line& line) {
     add_mesh_options(state, mesh, "an array");
 
     auto [backup, saved] =
-        line.add<backup_options>("backup", "Save the jobs, schedules, apps and secrets of a running cluster", run_backup);
-    backup.add_option("DIRECTORY", saved.directory, "A new directory")->required();
+        line.add<subject_options>("backup", "Save the jobs, schedules, apps and secrets of a running cluster", run_backup);
+    backup.add_option("DIRECTORY", saved.subject, "A new directory")->required();
     add_mesh_options(backup, saved.mesh);
 }
 

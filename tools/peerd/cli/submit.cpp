@@ -138,15 +138,9 @@ void warn_of_late_options(const CLI::App& command) {
     }
 }
 
-struct wait_command {
-    mesh_options mesh;
-    std::string id;
-};
-
-int run_wait(const wait_command& options) {
+int run_wait(const subject_options& options) {
     observer looking(options.mesh, "peerd-wait", following_members());
-    const job_record job = client::await_job(looking, options.id);
-    return report_job_end(job, options.mesh.json);
+    return report_job_end(client::await_job(looking, options.subject), options.mesh.json);
 }
 
 }  // namespace
@@ -327,8 +321,8 @@ void add_submit(command_line& line) {
         each->excludes("--detach", "--resume", "--max-restarts", "--requeues", "--ranks", "--array", "--each-line");
     add_json_option(submit, job.job.mesh.json, "one object per line");
 
-    auto [wait, awaited] = line.add<wait_command>("wait", "Wait for a submitted job to end, and return its exit code", run_wait);
-    wait.add_option("JOB", awaited.id, "The job's id")->required()->check(check_by(check_job_id));
+    auto [wait, awaited] = line.add<subject_options>("wait", "Wait for a submitted job to end, and return its exit code", run_wait);
+    wait.add_option("JOB", awaited.subject, "The job's id")->required()->check(check_by(check_job_id));
     add_mesh_options(wait, awaited.mesh, "a JSON object");
 }
 

@@ -27,7 +27,6 @@ struct request_counts {
 using live_metrics = std::vector<const covey::metrics::snapshot*>;
 
 /// Each deployment of covey::serve.
-
 class deployments {
 public:
     /// Takes the metrics of the live members. Rates and latencies cover the `seconds` since the last call.
