@@ -1,6 +1,6 @@
-#include <tune/unsent_variables.hpp>
+// The caller's environment stays on its machine, which a command may not expect.
+#include <tune/arguments.hpp>
 
-#include <algorithm>
 #include <cctype>
 #include <cstdlib>
 #include <filesystem>

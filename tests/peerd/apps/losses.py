@@ -237,6 +237,9 @@ def variables():
         assert ("--env X has no effect" in deploy(*options)) == (options == both)
         assert returned(status_of("web")["url"], "{X}") == value
     assert "--env X has no effect" in said("submit", *both, "--", "/bin/sh", "-c", 'test "$X" = hidden')
+    plain = ["deploy", "--name", "open", "--dry-run", "--env", "COVEY_HTTP_TOKEN=plain"]
+    assert "checks no token that --env sets" in peerd(*plain, "/bin/true", code=2)
+    peerd(*plain, "--allow-unauthenticated", "/bin/true")
     deploy(*GUARDED)
     assert "has no effect" in deploy("--env", "COVEY_HTTP_TOKEN=plain")
 
@@ -309,11 +312,9 @@ def repeated():
 
 def own_port():
     start_daemon()
-    assert "own variable" not in deploy("--env", "Y={port}:${port}:{port}", script='port=5432; X=db:${port} exec "$@"')
+    deploy("--env", "Y={port}:${port}:{port}", script='port=5432; X=db:${port} exec "$@"')
     port, *values = returned(status_of("web")["url"], "{PORT},{X},{Y}").split(",")
     assert values == ["db:5432", port + ":${port}:" + port], values
-    assert "own variable" in deploy("--dry-run", script="port = 5432; print(f'{port}')")
-    assert "own variable" not in deploy("--dry-run", script="port={port}; serve --db-port=5432")
 
 
 def during_roll():

@@ -2,10 +2,7 @@
 #include <peerd/autoscale/autoscale_names.hpp>
 #include <peerd/autoscale/autoscaler.hpp>
 #include <peerd/cli/command_line.hpp>
-#include <peerd/common/text.hpp>
 #include <peerd/launch/process_group.hpp>
-
-#include <nlohmann/json.hpp>
 
 #include <algorithm>
 #include <cstdio>
@@ -68,13 +65,7 @@ nlohmann::json plan_without_acting(const autoscale_config& config, provider& nod
 }
 
 void print_dry_run(const nlohmann::json& plan) {
-    std::vector<std::vector<std::string>> rows{{"NODE", "TYPE", "STATE", "PLAN"}};
-    rows.reserve(1 + plan["nodes"].size());
-    for (const nlohmann::json& node : plan["nodes"]) {
-        const auto text = [&node](const char* key) { return node[key].get<std::string>(); };
-        rows.push_back({text("node"), text("type"), text("state"), text("plan")});
-    }
-    if (rows.size() > 1) print_columns(rows);
+    if (!plan["nodes"].empty()) print_listing(plan["nodes"], {"node", "type", "state", "plan"}, false);
     for (const auto& each : plan["start"].items()) std::printf("would start %d of type %s\n", each.value().get<int>(), each.key().c_str());
     if (plan["start"].empty()) std::puts("would start nothing");
     if (const double price = plan["added_price"].get<double>(); price > 0) std::printf("that adds %g per hour\n", price);
@@ -131,7 +122,7 @@ void add_autoscale(command_line& line) {
         line.add<autoscale_options>("autoscale", "Start and stop nodes as the jobs of a mesh need them", run_autoscale);
     command.footer(
         "It runs until SIGINT or SIGTERM, and then leaves the nodes running. Of several, one is active and the others stand by.");
-    command.add_option("CONFIG", options.config_file, "The provider and the node types, in TOML")->required()->type_name("FILE");
+    add_value(command, "CONFIG", "FILE", options.config_file, "The provider and the node types, in TOML")->required();
     command.add_flag("--dry-run", options.is_dry_run, "Print the nodes and the plan, and change nothing");
     command.add_flag("--stop-all", options.stops_all, "Stop all nodes, busy or not, and return when they are gone");
     add_mesh_options(command, options.mesh, "one object per line, or the plan");

@@ -1,15 +1,15 @@
 // `peerd dashboard`: a mesh for people, as a page, and for Prometheus.
 #include <peerd/cli/command_line.hpp>
 #include <peerd/cli/embedded_files.hpp>
-#include <peerd/common/failure.hpp>
 #include <peerd/launch/process_group.hpp>
 #include <peerd/observe/watch.hpp>
 
+#include <covey/app/impl/support.hpp>
 #include <covey/core/endpoint.hpp>
 #include <covey/core/error.hpp>
-#include <covey/util/hex.hpp>
 
 #include <httplib.h>
+#include <openssl/crypto.h>
 
 #include <atomic>
 #include <cerrno>
@@ -23,7 +23,6 @@
 #include <fstream>
 #include <functional>
 #include <mutex>
-#include <random>
 #include <string_view>
 #include <thread>
 #include <utility>
@@ -81,10 +80,7 @@ bool is_named_by_us(const std::string& host) {
 /// Its time does not depend on how much of the token is right.
 bool has_token(const httplib::Request& request, const std::string& token) {
     const std::string given = request.get_header_value("Authorization"), expected = "Bearer " + token;
-    unsigned difference = given.size() == expected.size() ? 0 : 1;
-    for (std::size_t i = 0; i < std::min(given.size(), expected.size()); ++i)
-        difference |= static_cast<unsigned char>(given[i] ^ expected[i]);
-    return difference == 0;
+    return given.size() == expected.size() && CRYPTO_memcmp(given.data(), expected.data(), given.size()) == 0;
 }
 
 std::string whole_page() {
@@ -184,11 +180,7 @@ std::string read_token_file(const std::string& path) {
 /// The dashboard reads with its user's keys, so its view is not for the host's other users.
 std::string token_of(const dashboard_options& options) {
     if (!options.token_file.empty()) return read_token_file(options.token_file);
-    if (options.has_no_token) return {};
-    std::random_device random;
-    std::string token;
-    for (int i = 0; i < 4; ++i) token += covey::util::to_hex(random(), 8);
-    return token;
+    return options.has_no_token ? "" : covey::app::detail::random_key();
 }
 
 /// Serves until SIGINT or SIGTERM. Throws covey::error for a bad listen address; a mesh that does not answer is no error.
@@ -227,18 +219,16 @@ int run_dashboard(const dashboard_options& options) {
     std::printf("dashboard at http://%s/%s, metrics at http://%s/metrics\n", to_string(at).c_str(), fragment.c_str(),
                 to_string(at).c_str());
     if (!at.is_loopback() && !token.empty()) {
-        std::fputs("peerd: warning: the dashboard does not encrypt its token and data; use ssh -L on an untrusted network\n", stderr);
+        warn_user("the dashboard does not encrypt its token and data; use ssh -L on an untrusted network");
     } else if (!at.is_loopback()) {
-        std::fprintf(stderr,
-                     "peerd: warning: the dashboard has no password: anyone who reaches %s can see the mesh's machines, jobs and functions "
-                     "(read-only)\n",
-                     to_string(at).c_str());
+        warn_user("the dashboard has no password: anyone who reaches ", to_string(at),
+                  " can see the mesh's machines, jobs and functions (read-only)");
     }
     wait_for_stop_signal();
     const bool is_broken = has_ended;
     server.stop();
     serving.join();
-    if (is_broken) std::fprintf(stderr, "peerd: cannot accept connections at %s any more\n", to_string(at).c_str());
+    if (is_broken) tell_user("cannot accept connections at ", to_string(at), " any more");
     return is_broken ? 1 : 0;
 }
 

@@ -2,8 +2,7 @@
 
 #include <peerd/access/accounts.hpp>
 #include <peerd/access/job_logins.hpp>
-#include <peerd/common/failure.hpp>
-#include <peerd/common/text.hpp>
+#include <peerd/client/requests.hpp>
 
 #include <covey/process/detail/image_files.hpp>
 #include <covey/util/files.hpp>
@@ -17,7 +16,6 @@
 #include <filesystem>
 #include <fstream>
 
-#include <netdb.h>
 #include <sys/socket.h>
 
 namespace peerd {
@@ -71,16 +69,8 @@ std::string name_of_option(const std::string& argument) { return argument.substr
 
 /// Returns an invalid descriptor if nothing listens. Each operation on the socket takes at most `limit`.
 covey::util::descriptor connect_probe(const std::string& address, timeval limit = {1, 0}) {
-    const std::size_t colon = address.rfind(':');
-    std::string host = address.substr(0, colon);
-    std::erase_if(host, [](char c) { return c == '[' || c == ']'; });
-    addrinfo hints{};
-    hints.ai_socktype = SOCK_STREAM;
-    addrinfo* first = nullptr;
-    if (colon == address.npos || getaddrinfo(host.c_str(), address.substr(colon + 1).c_str(), &hints, &first) != 0)
-        return covey::util::descriptor();
-    const std::unique_ptr<addrinfo, void (*)(addrinfo*)> found(first, freeaddrinfo);
-    for (const addrinfo* each = first; each != nullptr; each = each->ai_next) {
+    const resolved_address found(address);
+    for (const addrinfo* each = found.first.get(); each != nullptr; each = each->ai_next) {
         covey::util::descriptor probe(socket(each->ai_family, SOCK_STREAM | SOCK_CLOEXEC, 0));
         setsockopt(probe.get(), SOL_SOCKET, SO_SNDTIMEO, &limit, sizeof limit);
         setsockopt(probe.get(), SOL_SOCKET, SO_RCVTIMEO, &limit, sizeof limit);
@@ -112,6 +102,16 @@ std::string first_answering(const std::vector<std::string>& addresses) {
 }
 
 }  // namespace
+
+resolved_address::resolved_address(const std::string& address) {
+    const std::size_t colon = address.rfind(':');
+    std::string host = address.substr(0, colon);
+    std::erase_if(host, [](char c) { return c == '[' || c == ']'; });
+    addrinfo hints{}, *all = nullptr;
+    hints.ai_socktype = SOCK_STREAM;
+    if (colon != address.npos) error = getaddrinfo(host.c_str(), address.substr(colon + 1).c_str(), &hints, &all);
+    if (error == 0) first.reset(all);
+}
 
 port_state probe_port(const std::string& address) {
     const covey::util::descriptor probe = connect_probe(address);
@@ -186,8 +186,7 @@ void avoid_absent_daemon(mesh_options& options) {
     if (std::erase(addresses, options.address) == 0) return;
     addresses.insert(addresses.begin(), options.address);
     options.address = first_answering(addresses);
-    if (options.address != addresses[0])
-        std::fprintf(stderr, "peerd: %s does not answer; using %s\n", addresses[0].c_str(), options.address.c_str());
+    if (options.address != addresses[0]) tell_user(addresses[0], " does not answer; using ", options.address);
 }
 
 bool is_machine_without_login() {
@@ -244,11 +243,10 @@ std::vector<std::string> with_remembered_options(std::vector<std::string> given)
         for (const char* const each : {"COVEY_BIND", "COVEY_JOIN", "COVEY_KEY_FILE", "COVEY_CERTIFICATE_FILE"})
             is_another |= std::getenv(each) != nullptr;
         if (is_another) {
-            std::fprintf(
-                stderr,
-                "peerd: warning: with its own address, seed or key, this daemon is not the one that `peerd init` or `join` set up; "
-                "for that one, add --state-dir %s\n",
-                directory.c_str());
+            warn_user(
+                "with its own address, seed or key, this daemon is not the one that `peerd init` or `join` set up; for that one, add "
+                "--state-dir ",
+                directory);
             return given;
         }
     }

@@ -1,9 +1,9 @@
-#include <peerd/cli/python_deploy.hpp>
+// `peerd deploy FILE.py`, whose work the Python package does.
+#include <peerd/cli/command_line.hpp>
 
 #include <algorithm>
 #include <array>
 #include <cerrno>
-#include <cstdio>
 #include <cstdlib>
 #include <string_view>
 #include <system_error>
@@ -55,15 +55,13 @@ bool lacks_name_for_python_file(const std::vector<std::string>& arguments) {
 void deploy_python_app_if_asked(const std::vector<std::string>& arguments) {
     if (!names_python_app(arguments)) {
         if (lacks_name_for_python_file(arguments))
-            std::fputs("peerd: a covey.App takes its options from its decorators, and a program needs a name\n", stderr);
+            tell_user("a covey.App takes its options from its decorators, and a program needs a name");
         return;
     }
     const char* const chosen = std::getenv("COVEY_PYTHON");
     std::vector<std::string> words{chosen != nullptr && *chosen != '\0' ? chosen : "python3", "-c", python_deploy_program};
     words.insert(words.end(), arguments.begin() + 1, arguments.end());
-    std::vector<char*> pointers(words.size() + 1, nullptr);
-    std::ranges::transform(words, pointers.begin(), [](std::string& each) { return each.data(); });
-    execvp(words[0].c_str(), pointers.data());
+    execvp(words[0].c_str(), covey::detail::pointers_to(words).data());
     const int code = errno;
     throw std::system_error(code, std::generic_category(), "cannot start " + words[0] + " to deploy functions; set COVEY_PYTHON");
 }

@@ -2,13 +2,7 @@
 #include <peerd/apps/stored_formats.hpp>
 #include <peerd/cli/command_line.hpp>
 #include <peerd/client/secrets.hpp>
-#include <peerd/common/failure.hpp>
-#include <peerd/common/text.hpp>
-#include <peerd/jobs/job_client.hpp>
 
-#include <nlohmann/json.hpp>
-
-#include <algorithm>
 #include <cstdio>
 
 #include <unistd.h>
@@ -33,7 +27,7 @@ int run_secret_set(const secret_options& options) {
     if (!options.is_exact && value.ends_with('\n')) value.resize(value.size() - (value.ends_with("\r\n") ? 2 : 1));
     observer looking(options.mesh, "peerd-secret");
     const bool replaces = client::store_secret(looking, options.name, value);
-    if (replaces) std::fprintf(stderr, "peerd: the secret %s had a value, which is replaced\n", options.name.c_str());
+    if (replaces) tell_user("the secret ", options.name, " had a value, which is replaced");
     return worked;
 }
 
@@ -65,8 +59,7 @@ int run_secret_remove(const secret_options& options) {
 }  // namespace
 
 void add_secrets(command_line& line) {
-    CLI::App& group = *line.app.add_subcommand("secret", "Manage the encrypted secrets of jobs and apps");
-    group.require_subcommand(1);
+    CLI::App& group = line.add_group("secret", "Manage the encrypted secrets of jobs and apps");
     for (const auto& [command, options] :
          {line.add<secret_options>(group, "set", "Store standard input, without a final line end, as a secret", run_secret_set),
           line.add<secret_options>(group, "remove", "Remove a secret; running processes keep it", run_secret_remove)}) {

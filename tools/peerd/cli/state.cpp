@@ -2,13 +2,9 @@
 #include <peerd/access/rights.hpp>
 #include <peerd/apps/app_records.hpp>
 #include <peerd/cli/command_line.hpp>
-#include <peerd/common/text.hpp>
 #include <peerd/jobs/backup.hpp>
 #include <peerd/jobs/job_agent.hpp>
-#include <peerd/jobs/job_client.hpp>
 #include <peerd/jobs/job_service.hpp>
-
-#include <nlohmann/json.hpp>
 
 #include <algorithm>
 #include <cstdio>
@@ -27,22 +23,20 @@ struct daemon_census {
     std::multiset<std::string> storages;  // an empty one is a daemon's default
 
     void print_warnings() const {
-        const auto warn = [](const char* text) { std::fprintf(stderr, "peerd: warning: %s\n", text); };
         if (stores.size() > 1 || leaders > 1) {
-            warn(stores.size() > 1 ? "the daemons belong to different stores, and do not share their jobs"
-                                   : "there is more than one leader");
-            warn("if this lasts, as after a wrong --recover, stop the daemons of one side and empty their state directories");
+            warn_user(stores.size() > 1 ? "the daemons belong to different stores, and do not share their jobs"
+                                        : "there is more than one leader");
+            warn_user("if this lasts, as after a wrong --recover, stop the daemons of one side and empty their state directories");
         }
         const auto present = std::ranges::count_if(latest.voters, [this](daemon_id id) { return answering.contains(id); });
-        if (!latest.voters.empty() && 2 * present <= std::ssize(latest.voters)) {
-            const std::string counts = std::to_string(present) + " of " + std::to_string(latest.voters.size());
-            warn(("there is no majority, because only " + counts + " voters answer; start the others, or recover the cluster").c_str());
-        }
+        if (!latest.voters.empty() && 2 * present <= std::ssize(latest.voters))
+            warn_user("there is no majority, because only ", present, " of ", latest.voters.size(),
+                      " voters answer; start the others, or recover the cluster");
         if (storages.size() < 2) return;
         if (storages.count("") == storages.size()) {
-            warn("each daemon has its own default storage, so durable jobs cannot move or spread; give all the same --storage");
+            warn_user("each daemon has its own default storage, so durable jobs cannot move or spread; give all the same --storage");
         } else if (storages.count(*storages.begin()) != storages.size()) {
-            warn("the daemons differ in --storage, so jobs cannot move or spread freely; give all the same");
+            warn_user("the daemons differ in --storage, so jobs cannot move or spread freely; give all the same");
         }
     }
 };
@@ -93,17 +87,12 @@ int run_state(const mesh_options& options) {
     return worked;
 }
 
-struct backup_options {
-    mesh_options mesh;
-    std::string directory;
-};
-
-int run_backup(const backup_options& options) {
+int run_backup(const subject_options& options) {
     observer looking(options.mesh, "peerd-backup");
-    const backup_summary saved = write_backup(looking, options.directory);
-    move_gateways_to_backup(options.directory);
+    const backup_summary saved = write_backup(looking, options.subject);
+    move_gateways_to_backup(options.subject);
     std::printf("saved %zu records and %zu files; to restore them, run `peerd up --recover --state-dir` on a copy of %s\n", saved.records,
-                saved.files, options.directory.c_str());
+                saved.files, options.subject.c_str());
     std::puts("volumes and journals are not included: copy the daemons' --storage, by default storage/ in each state directory");
     return worked;
 }
@@ -115,8 +104,8 @@ void add_state(command_line& line) {
     add_mesh_options(state, mesh, "an array");
 
     auto [backup, saved] =
-        line.add<backup_options>("backup", "Save the jobs, schedules, apps and secrets of a running cluster", run_backup);
-    backup.add_option("DIRECTORY", saved.directory, "A new directory")->required();
+        line.add<subject_options>("backup", "Save the jobs, schedules, apps and secrets of a running cluster", run_backup);
+    backup.add_option("DIRECTORY", saved.subject, "A new directory")->required();
     add_mesh_options(backup, saved.mesh);
 }
 

@@ -2,18 +2,13 @@
 
 #include <peerd/apps/gateway_credentials.hpp>
 #include <peerd/bundles/local_program.hpp>
-#include <peerd/client/hidden_variables.hpp>
 #include <peerd/common/text.hpp>
 
 #include <algorithm>
-#include <cstdio>
 
 namespace peerd {
 
 namespace {
-
-std::string option_text(const std::string& value) { return value; }
-std::string option_text(std::uint64_t value) { return std::to_string(value); }
 
 std::string whole_text(const std::string& text) { return text; }
 std::string name_before_sign(const std::string& text) { return text.substr(0, text.find('=')); }
@@ -22,7 +17,8 @@ std::string secret_variable(const std::string& name) { return without_owner(name
 /// Takes each previous setting, and keeps it unless the command names or unsets it.
 class setting_carrier {
 public:
-    explicit setting_carrier(const app_options& options) : m_named(options.given), m_unset(options.unset.begin(), options.unset.end()) {}
+    explicit setting_carrier(const app_options& options)
+        : m_named(options.job.given), m_unset(options.unset.begin(), options.unset.end()) {}
 
     /// Returns false if the command unsets the option, or that entry of it.
     bool keeps(const std::string& option, const std::string& entry = {}) {
@@ -57,7 +53,7 @@ public:
     void pairs(const std::string& option, std::vector<std::string>& now, const std::map<std::string, T>& before) {
         std::vector<std::string> texts;
         texts.reserve(before.size());
-        for (const auto& [name, each] : before) texts.push_back(name + "=" + option_text(each));
+        for (const auto& [name, each] : before) texts.push_back(covey::detail::concat({name, "=", each}));
         entries(option, now, texts, name_before_sign);
     }
 
@@ -67,7 +63,7 @@ public:
             if (!m_known.contains(name_before_sign(each)))
                 throw_misuse("--unset " + printable(each) +
                              ": an app has no such setting; write an option's name, as in --unset volume=data");
-            if (!m_known.contains(each)) std::fprintf(stderr, "peerd: warning: the app has no %s to unset\n", printable(each).c_str());
+            if (!m_known.contains(each)) warn_user("the app has no ", each, " to unset");
         }
     }
 
@@ -81,7 +77,7 @@ void carry_replica_options(setting_carrier& carry, app_options& options, const r
     replica_options& now = options.replicas;
     carry.value("--min", now.min, before.min);
     carry.value("--max", now.max, before.max);
-    if (!options.given.contains("--max")) now.max = std::max(now.max, now.min);
+    if (!options.job.given.contains("--max")) now.max = std::max(now.max, now.min);
     // The first --max-requests replaces the default of this option.
     const bool is_default = before.max_requests == 0 && before.concurrency == replica_options().concurrency;
     carry.value("--concurrency", now.concurrency, is_default ? now.concurrency : before.concurrency);
@@ -132,7 +128,7 @@ void carry_secrets(setting_carrier& carry, app_options& options, const app_versi
 /// Some variables are copied from the command's own without being named. Those of an --env-file are one setting.
 void carry_variables(setting_carrier& carry, app_options& options, std::vector<std::string> before, std::vector<std::string> of_file) {
     const auto is_of_file = [&of_file](const std::string& each) { return std::ranges::count(of_file, name_before_sign(each)) != 0; };
-    if (!carry.keeps("--env-file") || options.given.contains("--env-file")) {
+    if (!carry.keeps("--env-file") || options.job.given.contains("--env-file")) {
         std::erase_if(before, is_of_file);
     } else {
         for (const std::string& each : options.job.environment) std::erase(of_file, name_before_sign(each));
@@ -175,7 +171,7 @@ void carry_gateway_gpus(setting_carrier& carry, app_options& options, std::size_
     if (options.replicas.gpus != 0 || (app.is_plain() && !is_placed) || !carry.keeps("--gpus")) return;
     const bool can_keep = gateways == 1 && options.replicas.peers == 1 && !is_placed;
     options.job.spec.settings.replica.shares_gateway_gpus = can_keep;
-    if (!can_keep) std::fputs("peerd: warning: replicas that are placed elsewhere cannot use the gateway's GPUs; add --gpus\n", stderr);
+    if (!can_keep) warn_user("replicas that are placed elsewhere cannot use the gateway's GPUs; add --gpus");
 }
 
 }  // namespace
@@ -208,8 +204,8 @@ void keep_volume_versions(job_settings& settings, const job_settings& given, con
     for (const auto& [path, version] : before.volume_versions) {
         if (given.volumes.contains(path) || !settings.read_only_volumes.contains(path)) continue;
         settings.volume_versions[path] = version;
-        std::fprintf(stderr, "peerd: this build keeps version %s of the volume %s; give its --volume again for the latest\n",
-                     std::to_string(version).c_str(), printable(before.volumes.at(path)).c_str());
+        tell_user("this build keeps version ", version, " of the volume ", before.volumes.at(path),
+                  "; give its --volume again for the latest");
     }
 }
 

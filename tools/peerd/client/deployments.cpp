@@ -1,8 +1,7 @@
 // Deploys apps, one or several together.
+#include <peerd/apps/app_changes.hpp>
 #include <peerd/bundles/image.hpp>
 #include <peerd/client/apps.hpp>
-#include <peerd/client/hidden_variables.hpp>
-#include <peerd/client/roll_warnings.hpp>
 #include <peerd/client/running_volumes.hpp>
 #include <peerd/client/secrets.hpp>
 #include <peerd/client/volume_client.hpp>
@@ -11,18 +10,23 @@
 
 #include <array>
 #include <atomic>
-#include <cstdio>
 #include <future>
 
 namespace peerd::client {
 
 namespace {
 
-void warn_of_build(const app_view& now) {
-    const auto& [name, app, survey] = now;
-    const app_status& status = survey.details.status;
-    if (!status.failure.empty()) std::fprintf(stderr, "peerd: warning: %s\n", printable(status.failure).c_str());
-    print_app_warnings(name, survey);
+/// New replicas get other paths than they expect, because a gateway follows the previous build until the roll ends.
+void warn_of_changed_prefix(const app_version& previous, const gateway_settings& next) {
+    const auto seen_prefix = [](const gateway_settings& each) { return each.keeps_prefix ? each.prefix.value_or("") : std::string(); };
+    if (seen_prefix(decode_settings(previous.options.extras).gateway) == seen_prefix(next)) return;
+    warn_user("during the roll, new replicas get paths by the previous --prefix and --keep-prefix, and may answer 404");
+}
+
+/// Warns if a deployment has replaced the previous build with a copy of the current one.
+void warn_of_repeated_build(const app_definition& app) {
+    if (!has_same_program(app.versions) || app.versions[0].build.number <= 2) return;  // the second build displaces none
+    tell_user("this build has the same program and files as the last, and only two are kept, so a rollback reaches no earlier one");
 }
 
 /// A daemon that serves the app already may be down.
@@ -67,38 +71,43 @@ deployment roll(app_directory& mesh, covey::peer_id daemon, const app_request& r
     warn_of_app_volumes(mesh.looking, {{request.name, app}}, describe_losses(request.name, done.losses));
     mesh.daemons = state_daemons(mesh.looking);
     done.now = {request.name, app, survey_app(mesh, request.name, {})};
-    warn_of_build(done.now);
+    if (const std::string& failure = done.now.survey.details.status.failure; !failure.empty()) warn_user(failure);
+    print_app_warnings(request.name, done.now.survey);
     return done;
 }
 
 /// Fills in what follows from the options that were given.
-void complete_options(app_options& options) {
+app_options with_implied_options(app_options options) {
     replica_options& replicas = options.replicas;
     job_settings& settings = options.job.spec.settings;
-    if (!options.given.contains("--max")) replicas.max = std::max(replicas.min, 1U);
-    if (!options.given.contains("--concurrency") && replicas.max_requests != 0) replicas.concurrency = replicas.max_requests;
-    if (options.given.contains("--drain-timeout")) settings.replica.drain_timeout_s = options.drain_timeout_s;
-    if (options.given.contains("--health-timeout")) settings.replica.health_timeout_s = replicas.health_timeout_s;
-    if (options.given.contains("--stop-grace")) settings.stop_grace_s = options.stop_grace_s;
+    if (!options.job.given.contains("--max")) replicas.max = std::max(replicas.min, 1U);
+    if (!options.job.given.contains("--concurrency") && replicas.max_requests != 0) replicas.concurrency = replicas.max_requests;
+    if (options.job.given.contains("--drain-timeout")) settings.replica.drain_timeout_s = options.drain_timeout_s;
+    if (options.job.given.contains("--health-timeout")) settings.replica.health_timeout_s = replicas.health_timeout_s;
+    if (options.job.given.contains("--stop-grace")) settings.stop_grace_s = options.stop_grace_s;
     if (std::optional<std::string>& own = settings.gateway.token_secret) {
         if (std::ranges::count(options.build.secrets, *own) == 0) options.build.secrets.push_back(*own);
         own = without_owner(*own);
         if (*own == token_secret) own.reset();
     }
+    return options;
 }
 
 /// Throws if the options do not fit together.
 void check_deploy_options(const app_options& options) {
     const gateway_settings& gateway = options.job.spec.settings.gateway;
     const bool has_common_token = !find_token_secret(options.build.secrets).empty(), has_token = has_common_token || gateway.token_secret;
-    const std::array<std::pair<bool, const char*>, 5> conflicts{
+    const bool has_plain_token = sets_variable_of(options.job.environment, token_secret);
+    const std::array<std::pair<bool, const char*>, 6> conflicts{
         {{options.replicas.max < options.replicas.min, "--max must be at least --min"},
-         {options.replicas.health == no_health_check && options.given.contains("--health-timeout"),
+         {options.replicas.health == no_health_check && options.job.given.contains("--health-timeout"),
           "--health-timeout has no effect with --health none; leave out one of them"},
          {!gateway.public_paths.empty() && !has_token,
           "--public has no effect without --secret COVEY_HTTP_TOKEN or --token-secret; leave it out, or --unset public"},
          {has_common_token && gateway.token_secret,
           "--token-secret takes the place of --secret COVEY_HTTP_TOKEN; leave out one of them, or --unset token-secret"},
+         {has_plain_token && !has_token && !options.allow_unauthenticated,
+          "the gateway checks no token that --env sets; use --secret COVEY_HTTP_TOKEN, or add --allow-unauthenticated"},
          {gateway.keeps_prefix && !gateway.prefix, "--keep-prefix needs --prefix"}}};
     for (const auto& [exists, text] : conflicts) {
         if (exists) throw_misuse(text);
@@ -106,19 +115,15 @@ void check_deploy_options(const app_options& options) {
     for (const std::string& each : gateway.keeps_prefix ? gateway.public_paths : std::vector<std::string>()) {
         const std::string folder = each.ends_with("/*") ? each.substr(0, each.size() - 2) : each;
         if (!relaying::is_within(folder, *gateway.prefix) && !relaying::is_within(*gateway.prefix, folder))
-            std::fprintf(stderr, "peerd: warning: --public %s has no effect, because the kept prefix is part of every path\n",
-                         printable(each).c_str());
+            warn_user("--public ", each, " has no effect, because the kept prefix is part of every path");
     }
     warn_of_hidden_variables(options.job.environment, options.build.secrets);
-    const auto sets_token = [](const std::string& each) { return variable_name(each) == token_secret; };
-    if (std::ranges::any_of(options.job.environment, sets_token) && !has_token)
-        std::fputs("peerd: warning: the gateway checks a token only with --secret COVEY_HTTP_TOKEN, not with --env\n", stderr);
 }
 
 /// Files and packages belong to a build, and are no settings.
 void warn_of_dropped_contents(const app_snapshot& before, const bundle_options& given) {
     const auto warn = [](const char* dropped) {
-        std::fprintf(stderr, "peerd: warning: the previous build had %s, and this one does not; each build needs its own\n", dropped);
+        warn_user("the previous build had ", dropped, ", and this one does not; each build needs its own");
     };
     if (before.has_files && given.files.empty() && given.working_directory.empty()) warn("--files or --working-dir");
     if (before.has_image && !given.has_image()) warn("--image, --conda or --pip");
@@ -128,7 +133,7 @@ void warn_of_dropped_contents(const app_snapshot& before, const bundle_options& 
 class deployment_plan {
 public:
     deployment_plan(observer& looking, app_options options)
-        : m_options(completed(std::move(options))),
+        : m_options(with_implied_options(std::move(options))),
           m_given(m_options.job.spec.settings),
           m_mesh(looking),
           m_gateways(chosen_gateways(m_mesh, m_options)),
@@ -142,7 +147,6 @@ public:
         carry_over(m_options, previous, m_gateways.empty() && !m_is_new ? m_mesh.app(name).gateways.size() : m_gateways.size());
         check_deploy_options(m_options);
         if (m_before.version) warn_of_changed_prefix(previous, m_options.job.spec.settings.gateway);
-        warn_of_own_port_variable(m_options.argv);
         m_draft = draft_service(m_options.job, m_options.argv);
         warn_of_dropped_contents(m_before, m_options.job.bundle);
     }
@@ -157,10 +161,7 @@ public:
 
     void send() { m_request = request_for(send_draft(m_mesh.looking, m_daemon, m_draft)); }
 
-    deployment start(const deploy_hooks& hooks) {
-        if (hooks.before_roll) hooks.before_roll(m_options.name);
-        return roll(m_mesh, m_daemon, m_request);
-    }
+    deployment start() { return roll(m_mesh, m_daemon, m_request); }
 
     app_outcome::fate undo() {
         const std::string& name = m_options.name;
@@ -175,11 +176,6 @@ public:
     }
 
 private:
-    static app_options completed(app_options options) {
-        complete_options(options);
-        return options;
-    }
-
     app_request request_for(job_spec spec) const {
         app_version version{m_options.build, m_options.replicas};
         version.build.program = spec.program;
@@ -257,10 +253,10 @@ bool step_all(std::vector<app_outcome>& outcomes, std::size_t max_threads, const
 
 }  // namespace
 
-deployment deploy(observer& looking, const app_options& options, const deploy_hooks& hooks) {
+deployment deploy(observer& looking, const app_options& options) {
     deployment_plan plan(looking, options);
     plan.send();
-    deployment done = plan.start(hooks);
+    deployment done = plan.start();
     warn_of_repeated_build(done.now.app);
     return done;
 }
@@ -277,7 +273,7 @@ deployment roll_back(observer& looking, const std::string& name, rollback_kind k
     return roll(mesh, gateway, {name, {}, {}, {}, false, {}, kind});
 }
 
-std::vector<app_outcome> deploy_all(observer& looking, std::vector<app_options> all, const deploy_hooks& hooks, bool is_dry_run) {
+std::vector<app_outcome> deploy_all(observer& looking, std::vector<app_options> all, const roll_hook& before_roll, bool is_dry_run) {
     constexpr std::size_t max_parallel_rolls = 8;
     std::vector<app_outcome> outcomes(all.size());
     std::vector<std::unique_ptr<deployment_plan>> plans;
@@ -290,7 +286,8 @@ std::vector<app_outcome> deploy_all(observer& looking, std::vector<app_options> 
         if (is_dry_run) outcomes[i].sent = plans[i]->contents();
     };
     const auto start = [&](std::size_t i) {
-        outcomes[i].result = plans[i]->start(hooks);
+        if (before_roll) before_roll(all[i].name);
+        outcomes[i].result = plans[i]->start();
         outcomes[i].state = app_outcome::fate::deployed;
     };
     if (!step_all(outcomes, 1, prepare)) return outcomes;
