@@ -128,8 +128,7 @@ covey::task<void> open_new_ports(record_store& records, const std::string& name,
         const covey::member daemon = member_of_gateway(records, each);
         each.machine = daemon.name();
         try {
-            std::string bound = co_await covey::remote(covey::on(daemon.id(), {.deadline = 30s}), reserve_app_port, name, each.listen);
-            each.listen = std::move(bound);
+            each.listen = co_await covey::remote(covey::on(daemon.id(), {.deadline = 30s}), reserve_app_port, name, each.listen);
         } catch (const std::exception&) {
             throw_report(failure_on(each.machine));
         }
@@ -155,8 +154,7 @@ covey::task<void> record_rollout(record_store& records, const std::string& name,
     const app_base base = base_of(entry);
     for (int i = 0; i < max_attempts; ++i) {
         entry.rollout = rollout;
-        const bool is_written = co_await write_app(records, name, entry);
-        if (is_written) co_return;
+        if (co_await write_app(records, name, entry)) co_return;
         entry = co_await read_app(records, name);
         if ((entry.rollout && entry.rollout->id == rollout.id) || stored_form(entry.current) == stored_form(rollout.app)) co_return;
         require_base(entry, base);
@@ -253,8 +251,7 @@ void add_contents(app_snapshot& snapshot, program_store& programs) {
 
 covey::task<void> check_new_token(record_store& records, const std::string& secret, const std::string& value) {
     if (std::ranges::none_of(tokens_in(value), is_weak_token)) co_return;
-    const std::string prefix(apps_prefix);
-    const record_map stored = co_await records.list(prefix);
+    const record_map stored = co_await records.list(std::string(apps_prefix));
     for (const auto& [name, entry] : decode_catalog(stored)) {
         if (entry.current && entry.current->versions[0].secret_of_token() == secret &&
             std::ranges::any_of(entry.current->gateways, &gateway_address::is_exposed))
@@ -306,8 +303,7 @@ covey::task<app_definition> roll_app(covey::context& ctx, app_request request) {
         throw_failure(failure_code::conflict, "this rollback changes nothing, because both builds have the same program and files",
                       "add --with-settings for the previous settings, or deploy an earlier program");
     co_await check_definition(records, name, rollout.app);
-    const std::vector<std::string> hashes = files_of(rollout.app.versions[0].build);
-    co_await files.replicate(hashes);
+    co_await files.replicate(files_of(rollout.app.versions[0].build));
     co_await open_new_ports(records, name, entry, rollout.app);
     co_await check_shared_ports(records, name, rollout.app);  // copying the files may have taken long
     const std::string action = request.version ? "app deploy" : "app rollback";
@@ -343,8 +339,7 @@ covey::task<app_definition> scale_app(covey::context& ctx, std::string name, app
             co_return std::move(rollout.app);
         }
         entry.current = rollout.app;
-        const bool is_written = co_await write_app(records, name, entry);
-        if (!is_written) continue;
+        if (!co_await write_app(records, name, entry)) continue;
         co_await refresh_daemons(records);
         co_return std::move(rollout.app);
     }
@@ -401,10 +396,8 @@ covey::task<app_snapshot> tell_app_version(covey::context& ctx, std::string name
     if (!entry.current && entry.next() == nullptr) co_return snapshot;
     const app_definition& latest = entry.next() != nullptr ? *entry.next() : entry.current.value();  // a gateway may enforce its token
     app_version& version = snapshot.version.emplace(with_gateway_gpus(files.records(), latest));
-    const std::vector<std::string> bundle(1, version.build.program);
-    if (decode_settings(version.options.extras).replica.is_migrated) co_await files.fetch(bundle);
-    const auto read = [&] { add_contents(snapshot, files.store()); };
-    co_await covey::blocking(read);
+    if (decode_settings(version.options.extras).replica.is_migrated) co_await files.fetch({version.build.program});
+    co_await covey::blocking([&] { add_contents(snapshot, files.store()); });
     show_version(who, version);
     co_return snapshot;
 }

@@ -365,8 +365,7 @@ covey::task<void> app_service::check_credentials(app_version version, bool is_ex
     const std::optional<record_map> sealed = co_await read_secrets(versions);
     if (!sealed) throw_failure(failure_code::timed_out, "cannot read the secrets", "try again");
     gateway_credentials trial;
-    const auto load = [&] { trial.refresh(versions, sealed, m_secrets); };
-    co_await covey::blocking(load);
+    co_await covey::blocking([&] { trial.refresh(versions, sealed, m_secrets); });
     if (const std::string failure = trial.failure_of(version, is_exposed); !failure.empty())
         throw_failure(failure_code::bad_argument, failure);
 }
@@ -433,8 +432,7 @@ std::optional<record_write> app_service::publish_keys(const record_map& records)
 }
 
 covey::task<void> app_service::synchronize(bool is_forced) {
-    const auto write_logs = [this] { m_access_files.flush(); };
-    if (m_access_files.has_changes()) co_await covey::blocking(write_logs);
+    if (m_access_files.has_changes()) co_await covey::blocking([this] { m_access_files.flush(); });
     const auto alone = co_await m_synchronizing.lock();
     const store_status status = m_records.status();
     if (!is_forced && !is_read_due(status)) co_return;
@@ -469,10 +467,7 @@ covey::task<void> app_service::synchronize(bool is_forced) {
         m_setup.jobs_changed.set();
     }
     for (const auto& each : concluded) co_await write_app(m_records, each.first, each.second);
-    if (!keys) co_return;
-    record_request publication;
-    publication.writes.push_back(*keys);
-    co_await m_records.execute(publication);
+    if (keys) co_await m_records.put(keys->key, keys->expected_version, keys->value);
 }
 
 // ---- Leaving
@@ -522,9 +517,7 @@ std::size_t app_service::close(time limit) {
 covey::task<void> take_apps_report(covey::context& ctx, apps_report report, bool passes_on) {
     for_daemon<app_service>(ctx).hear(report);
     const covey::peer_id leader = state_service<record_store>().status().leader;
-    if (!passes_on || !leader) co_return;
-    passes_on = false;
-    co_await covey::remote(covey::on(leader), take_apps_report, std::as_const(report), passes_on);
+    if (passes_on && leader) co_await covey::remote(covey::on(leader), take_apps_report, std::as_const(report), false);
 }
 
 }  // namespace peerd

@@ -246,8 +246,7 @@ covey::task<void> replica_host::keep_checking(std::shared_ptr<replica> each) {
             each->checked_since = steady_ms();
         }
         health_result found = co_await m_relay.probe(check);
-        const auto look = [&guard] { guard->look(); };
-        if (guard && found.has_connected) co_await covey::blocking(look);
+        if (guard && found.has_connected) co_await covey::blocking([&guard] { guard->look(); });
         if (!note_check(*each, std::move(found))) co_return;
     }
 }

@@ -48,8 +48,7 @@ bool is_time_of_firing(std::string_view rest) {
 
 /// Returns the id of a queued or running job of a firing other than `pending`, or of a manual run, or an empty text.
 covey::task<std::string> unfinished_run(record_store& records, std::string name, std::int64_t pending) {
-    const std::string prefix = active_jobs_prefix + name + "-";
-    const record_map active = co_await records.list(prefix);
+    const record_map active = co_await records.list(active_jobs_prefix + name + "-");
     for (const auto& each : active) {
         std::string id = each.first.substr(std::string_view(active_jobs_prefix).size());
         if (id.starts_with(scheduled_job_id(name, pending))) continue;
@@ -84,8 +83,7 @@ covey::task<void> advance_schedule(job_service& service, std::string name) {
         schedule.job = encode_job(job);
     }
     schedule.progress = step.next;
-    const std::optional<std::string> value = encode_schedule(schedule);
-    co_await service.records().put(key, stored.version, value);
+    co_await service.records().put(key, stored.version, encode_schedule(schedule));
 }
 
 /// Releases up to 0.6 did not store where a job's files came from, so this returns what its manifest says. Blocks.
@@ -162,8 +160,7 @@ covey::task<std::optional<stored_request>> tell_stored_request(covey::context& c
     std::optional<job_record> job;
     schedule_rule rule;
     if (is_schedule) {
-        const std::string key = schedule_key(name);
-        const record stored = co_await service.records().get(key);
+        const record stored = co_await service.records().get(schedule_key(name));
         if (stored.version != 0) job = decode_job(decode_schedule(stored.value).job);
         if (stored.version != 0) rule = decode_schedule(stored.value).rule;
     } else {
@@ -193,8 +190,7 @@ covey::task<bool> pause_schedule(covey::context& ctx, std::string name, bool pau
         schedule.job = encode_job(job);
         schedule.progress.pending = 0;
         schedule.progress.handled = std::max(schedule.progress.handled, wall_clock_ms() / 1000);
-        const std::optional<std::string> value = encode_schedule(schedule);
-        co_await records.put(key, stored.version, value);
+        co_await records.put(key, stored.version, encode_schedule(schedule));
     }
     throw_failure(failure_code::timed_out, "the record store did not confirm the change", "try again");
 }
@@ -227,10 +223,7 @@ covey::task<std::int64_t> add_schedule(covey::context& ctx, std::string name, sc
     }
     schedule.job = encode_job(job);
     schedule.progress.handled = std::max(schedule.progress.handled, wall_clock_ms() / 1000);
-    record_changes changes;
-    changes[key] = encode_schedule(schedule);
-    changes[pinned_files_prefix + key] = pin_list(files);
-    co_await overwrite_records(service.records(), changes);
+    co_await overwrite_records(service.records(), {{key, encode_schedule(schedule)}, {pinned_files_prefix + key, pin_list(files)}});
     audit(who, all.contains(key) ? "schedule replace" : "schedule add", name, rule.cron);
     co_return next_firing_of(schedule);
 }
@@ -239,8 +232,7 @@ covey::task<std::string> run_schedule(covey::context& ctx, std::string name, std
     const caller who = require_submitter(ctx);
     auto& service = state_service<job_service>();
     name = who.own(name);
-    const std::string key = schedule_key(name);
-    const record stored = co_await service.records().get(key);
+    const record stored = co_await service.records().get(schedule_key(name));
     if (stored.version == 0)
         throw_failure(failure_code::not_found, "there is no schedule " + who.shown(name), "`peerd schedule list` lists them");
     const schedule_record schedule = decode_schedule(stored.value);

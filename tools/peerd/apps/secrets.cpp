@@ -53,11 +53,10 @@ const std::vector<covey::net::cluster_key>& secret_store::keys() const {
 }
 
 covey::task<void> secret_store::add_to_job(const job_spec& spec, launch_options& launch) const {
-    const std::vector<std::string> names = spec.settings.secrets;
-    if (names.empty()) co_return;
+    if (spec.settings.secrets.empty()) co_return;
     std::vector<std::string> variables;
     try {
-        variables = co_await reveal(names);
+        variables = co_await reveal(spec.settings.secrets);
     } catch (const wrong_secrets_key& e) {
         if (m_records.daemons().size() > 1) throw host_fault(e.what());
         throw;
@@ -98,9 +97,8 @@ covey::task<std::vector<std::string>> secret_store::reveal(std::vector<std::stri
     for (const std::string& name : names) {
         const std::string key = secret_key_of(name);
         const record stored = co_await m_records.get(key);
-        const std::string held = suspended_prefix + key;
         record suspended;
-        if (stored.version == 0) suspended = co_await m_records.get(held);
+        if (stored.version == 0) suspended = co_await m_records.get(suspended_prefix + key);
         if (suspended.version != 0)
             throw_failure(failure_code::conflict, "the secret " + name + " is from a backup, and may have been replaced since",
                           "set it again, or run `peerd confirm " + name + "`");
@@ -147,8 +145,7 @@ covey::task<std::vector<std::string>> list_secret_users(covey::context& ctx, std
     const caller who = require_submitter(ctx);
     name = who.own(name);
     record_request request;
-    request.prefixes.emplace_back(apps_prefix);
-    request.prefixes.emplace_back(schedules_prefix);
+    request.prefixes = {std::string(apps_prefix), std::string(schedules_prefix)};
     const record_result result = co_await state_service<record_store>().execute(std::move(request));
     std::vector<std::string> users;
     for (const auto& each : result.records) {
@@ -191,8 +188,7 @@ covey::task<std::string> tell_functions_key(covey::context& ctx) {
     record stored = co_await records.get(key);
     if (stored.version == 0) {
         const std::string made = covey::net::cluster_key::generate().to_text();
-        const std::string sealed = seal_secret(secrets.keys().front(), name, made.substr(0, made.find('\n')));
-        const bool is_first = co_await records.put(key, 0, sealed);
+        const bool is_first = co_await records.put(key, 0, seal_secret(secrets.keys().front(), name, made.substr(0, made.find('\n'))));
         if (is_first) audit(who, "secret set", name);
         stored = co_await records.get(key);
     }

@@ -58,8 +58,7 @@ covey::task<void> check_app_of_user(record_store& records, std::string name, con
     }
     for (std::string& each : gateway_secrets(app.versions.at(0))) replica.settings.secrets.push_back(std::move(each));
     co_await require_shares(records, replica);
-    const std::string prefix = std::string(apps_prefix) + with_owner(user, "");
-    const record_map own = co_await records.list(prefix);
+    const record_map own = co_await records.list(std::string(apps_prefix) + with_owner(user, ""));
     if (own.size() >= max_apps_of_user && !own.contains(std::string(apps_prefix) + name))
         throw_failure(failure_code::overloaded, user + " has 32 apps already", "remove some");
 }

@@ -52,8 +52,7 @@ covey::task<void> stop_abandoned_job(job_service* jobs, std::string id, std::uin
     const std::optional<job_record> job = co_await jobs->find(id);
     if (!job || job->submission != submission || !job->spec.settings.attachment) co_return;
     if (job->spec.settings.attachment == "input" && job->phase != job_phase::queued) co_return;
-    const std::string by = "the end of its command";
-    co_await jobs->stop(id, by);
+    co_await jobs->stop(id, "the end of its command");
 }
 
 covey::task<void> abandoned_jobs::sweep() {
@@ -62,16 +61,14 @@ covey::task<void> abandoned_jobs::sweep() {
     std::vector<job_record> jobs = co_await m_jobs.list(false);
     std::erase_if(jobs, [](const job_record& each) { return !depends_on_hold(each); });
     if (jobs.empty()) co_return;
-    covey::task<std::set<std::string>> asking = ask_for_held_jobs(m_jobs.records().self().mesh_members());
-    const std::set<std::string> held = co_await std::move(asking);
+    const std::set<std::string> held = co_await ask_for_held_jobs(m_jobs.records().self().mesh_members());
     const auto now = std::chrono::steady_clock::now();
     for (const job_record& job : jobs) {
         if (held.contains(job.spec.id)) continue;
         const std::pair key(job.spec.id, job.submission);
         const auto since = m_unheld_since[key] = earlier.contains(key) ? earlier.at(key) : now;
         if (now - since <= reconnect_timeout()) continue;
-        covey::task<void> stopping = stop_abandoned_job(&m_jobs, job.spec.id, job.submission);
-        co_await std::move(stopping);
+        co_await stop_abandoned_job(&m_jobs, job.spec.id, job.submission);
     }
 }
 

@@ -79,11 +79,8 @@ covey::task<void> app_forwarder::carry(std::shared_ptr<port> from, descriptor cl
     const channel_request request{.kind = channel_request::type::app, .job = from->app, .number = 1};
     for (std::size_t i = 0; i < gateways.size() && client; ++i) {
         try {
-            covey::task<std::unique_ptr<remote_channel>> opening = open_channel_at(gateways[i], request);
-            std::unique_ptr<remote_channel> channel = co_await covey::timeout(std::move(opening), std::chrono::seconds(30));
-            if (!channel) continue;
-            covey::task<void> joined = join_channel(std::move(channel), make_socket_end(std::exchange(client, descriptor())));
-            co_await std::move(joined);
+            auto channel = co_await covey::timeout(open_channel_at(gateways[i], request), std::chrono::seconds(30));
+            if (channel) co_await join_channel(std::move(channel), make_socket_end(std::exchange(client, descriptor())));
         } catch (const std::exception&) {
             // The next gateway is tried, unless the connection has begun.
         }

@@ -166,8 +166,7 @@ std::optional<std::string> read_now(int file) {
 
 covey::task<std::string> read_next(int file) {
     for (;;) {
-        std::optional<std::string> bytes = read_now(file);
-        if (bytes) co_return std::move(*bytes);
+        if (std::optional<std::string> bytes = read_now(file)) co_return std::move(*bytes);
         co_await wait_until_ready(file, POLLIN);
     }
 }

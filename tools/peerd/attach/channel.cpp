@@ -36,8 +36,7 @@ public:
 
     covey::task<void> write(channel_item item) override {
         if (item.kind == channel_item::type::data) {
-            const bool is_written = co_await write_whole(m_socket.get(), std::move(item.text));
-            if (!is_written) throw std::runtime_error("the connection was closed");
+            if (!co_await write_whole(m_socket.get(), std::move(item.text))) throw std::runtime_error("the connection was closed");
         } else if (item.kind == channel_item::type::end) {
             shutdown(m_socket.get(), SHUT_WR);
             m_has_written_all.set();
@@ -51,28 +50,18 @@ private:
 };
 
 covey::stream<channel_item> items_of_end(std::shared_ptr<channel_end> from) {
-    for (;;) {
-        std::optional<channel_item> next = co_await from->read();
-        if (!next) co_return;
-        co_yield covey::moved(*next);
-    }
+    while (std::optional<channel_item> next = co_await from->read()) co_yield covey::moved(*next);
 }
 
 /// Never returns, because more may come from the daemon.
 covey::task<void> send_items(covey::peer_id daemon, std::uint64_t channel, std::shared_ptr<channel_end> from) {
-    covey::stream<channel_item> items = items_of_end(std::move(from));
-    co_await covey::remote(covey::on(daemon), write_channel, channel, std::move(items));
+    co_await covey::remote(covey::on(daemon), write_channel, channel, items_of_end(std::move(from)));
     covey::event never;
     co_await never.wait();
 }
 
 covey::task<void> receive_items(remote_channel* from, std::shared_ptr<channel_end> to) {
-    for (;;) {
-        std::optional<channel_item> next = co_await from->items.next();
-        if (!next) co_return;
-        covey::task<void> writing = to->write(std::move(*next));
-        co_await std::move(writing);
-    }
+    while (std::optional<channel_item> next = co_await from->items.next()) co_await to->write(std::move(*next));
 }
 
 covey::task<std::unique_ptr<remote_channel>> await_opening(covey::peer_id daemon, covey::stream<channel_item> items, std::uint64_t key) {
@@ -85,13 +74,11 @@ covey::task<std::unique_ptr<remote_channel>> connect_lasting(covey::peer_id daem
                                                              std::uint32_t timeout_s) {
     covey::stream<channel_item> items =
         covey::remote_stream(covey::on(daemon), open_lasting_channel, covey::moved(request), key, timeout_s);
-    covey::task<std::unique_ptr<remote_channel>> opening = await_opening(daemon, std::move(items), key);
-    co_return co_await std::move(opening);
+    co_return co_await await_opening(daemon, std::move(items), key);
 }
 
 covey::task<void> join_connection(std::unique_ptr<remote_channel> far, std::shared_ptr<channel_end> near) {
-    covey::task<void> receiving = receive_items(far.get(), near), sending = send_items(far->daemon, far->opened.number, near);
-    co_await covey::when_any(std::move(receiving), std::move(sending));
+    co_await covey::when_any(receive_items(far.get(), near), send_items(far->daemon, far->opened.number, near));
 }
 
 /// An observer does not notice by itself that all its daemons have started again.
@@ -100,8 +87,7 @@ covey::task<bool> was_replaced(covey::peer_id daemon) {
     const std::optional<covey::member> known = self != nullptr ? self->find(daemon) : std::nullopt;
     if (!known) co_return false;
     try {
-        covey::task<covey::mesh::view> asking = self->view_at(known->address());
-        const covey::mesh::view seen = co_await covey::timeout(std::move(asking), std::chrono::seconds(3));
+        const covey::mesh::view seen = co_await covey::timeout(self->view_at(known->address()), std::chrono::seconds(3));
         co_return !seen.members.empty() && seen.members.front().id() != daemon;
     } catch (const covey::error&) {
         co_return false;
@@ -115,15 +101,13 @@ covey::task<std::unique_ptr<remote_channel>> reconnect(covey::peer_id daemon, st
     const std::chrono::milliseconds give_up = steady_ms() + reconnect_timeout();
     for (;;) {
         try {
-            covey::task<std::unique_ptr<remote_channel>> opening = connect_lasting(daemon, channel_request(), key, 0);
-            std::unique_ptr<remote_channel> far = co_await covey::timeout(std::move(opening), std::chrono::seconds(10));
+            std::unique_ptr<remote_channel> far = co_await covey::timeout(connect_lasting(daemon, {}, key, 0), std::chrono::seconds(10));
             if (far || !was_silent) co_return far;
             break;
         } catch (const covey::error& e) {
             if (!was_silent || e.code() == covey::errc::unknown_peer || e.code() == covey::errc::auth_failed) co_return nullptr;
         }
-        const bool is_gone = co_await was_replaced(daemon);
-        if (is_gone) co_return nullptr;
+        if (co_await was_replaced(daemon)) co_return nullptr;
         if (steady_ms() >= give_up) break;
         co_await covey::schedule_after(std::chrono::milliseconds(500));
     }
@@ -140,8 +124,7 @@ covey::task<void> stay_connected(std::unique_ptr<remote_channel> far, lasting_ch
     std::exception_ptr loss;
     while (far) {
         try {
-            covey::task<void> joined = join_connection(std::exchange(far, nullptr), channel->connect());
-            co_await std::move(joined);
+            co_await join_connection(std::exchange(far, nullptr), channel->connect());
             throw covey::error(covey::errc::link_lost, "the daemon has closed the connection");
         } catch (const covey::error&) {
             loss = std::current_exception();
@@ -173,21 +156,14 @@ std::shared_ptr<channel_end> make_socket_end(descriptor socket) { return std::ma
 covey::task<std::unique_ptr<remote_channel>> open_channel_at(covey::peer_id daemon, channel_request request) {
     using type = channel_request::type;
     if (request.kind != type::probe && request.kind != type::port && request.kind != type::app) {
-        covey::task<std::unique_ptr<remote_channel>> opening = connect_lasting(daemon, request, random_id() | (std::uint64_t{1} << 63),
-                                                                               static_cast<std::uint32_t>(reconnect_timeout().count()));
-        co_return co_await std::move(opening);
+        const auto timeout_s = static_cast<std::uint32_t>(reconnect_timeout().count());
+        co_return co_await connect_lasting(daemon, request, random_id() | (std::uint64_t{1} << 63), timeout_s);
     }
-    covey::stream<channel_item> items = covey::remote_stream(covey::on(daemon), open_channel, covey::moved(request));
-    covey::task<std::unique_ptr<remote_channel>> opening = await_opening(daemon, std::move(items), 0);
-    co_return co_await std::move(opening);
+    co_return co_await await_opening(daemon, covey::remote_stream(covey::on(daemon), open_channel, covey::moved(request)), 0);
 }
 
 covey::task<void> join_channel(std::unique_ptr<remote_channel> far, std::shared_ptr<channel_end> near) {
-    if (far->key == 0) {
-        covey::task<void> joined = join_connection(std::move(far), std::move(near));
-        co_await std::move(joined);
-        co_return;
-    }
+    if (far->key == 0) co_return co_await join_connection(std::move(far), std::move(near));
     const auto channel = std::make_shared<lasting_channel>(std::move(near));
     covey::task<void> connected = stay_connected(std::move(far), channel.get());
     co_await covey::when_any(channel->deliver_all(), std::move(connected), keep_sending(channel.get()), keep_beating(channel.get()));

@@ -34,9 +34,7 @@ std::string other_replica_id(const std::string& job) {
 bool channel_finder::is_at(const covey::member& daemon, const std::string& job, std::uint32_t process, std::string& excuse) try {
     const channel_request probe{m_is_app ? channel_request::type::app : channel_request::type::probe, job, process};
     const auto ask = [](covey::peer_id there, channel_request request) -> covey::task<bool> {
-        covey::task<std::unique_ptr<remote_channel>> opening = open_channel_at(there, std::move(request));
-        const std::unique_ptr<remote_channel> channel = co_await std::move(opening);
-        co_return channel != nullptr;
+        co_return (co_await open_channel_at(there, std::move(request))) != nullptr;
     };
     m_looking.wait_for(daemon.id());
     return m_looking.self().run(covey::timeout(ask(daemon.id(), probe), records_deadline));

@@ -111,11 +111,9 @@ struct channel_opening {
             if (request.kind != type::port) throw std::runtime_error("unknown kind of channel");
             for (const std::string& each : {std::string("127.0.0.1"), std::string("[::1]"), process->plan->own_host()})
                 addresses.push_back(covey::endpoint::parse(each + ":" + std::to_string(request.number)));
-            const auto choose = [&] { addresses = addresses_of_job(host, request.job, addresses, note); };
-            co_await covey::blocking(choose);
+            co_await covey::blocking([&] { addresses = addresses_of_job(host, request.job, addresses, note); });
         }
-        covey::task<std::shared_ptr<channel_end>> connecting = connect_to_any(std::move(addresses));
-        co_return co_await std::move(connecting);
+        co_return co_await connect_to_any(std::move(addresses));
     }
 
     std::optional<running_process> find_process() const {
@@ -214,11 +212,9 @@ covey::task<void> keep_lasting_channel(std::shared_ptr<channel_table> table, cha
     std::optional<log_hold_table::entry> log_held;
     if (request.kind == channel_request::type::input && request.tunnel != 0)
         log_held.emplace(state_service<job_agent>().runner.log_holds(), request.job, request.tunnel);
-    covey::task<void> sending = close_after(channel->send_all(), channel.get()),
-                      delivering = close_after(channel->deliver_all(), channel.get());
-    covey::task<void> watching = await_end_of_client(channel.get(), request, timeout);
     try {
-        co_await covey::when_any(std::move(sending), std::move(delivering), std::move(watching));
+        co_await covey::when_any(close_after(channel->send_all(), channel.get()), close_after(channel->deliver_all(), channel.get()),
+                                 await_end_of_client(channel.get(), request, timeout));
     } catch (const covey::stopped&) {
         // The daemon closes.
     }
@@ -227,8 +223,7 @@ covey::task<void> keep_lasting_channel(std::shared_ptr<channel_table> table, cha
         table->lasting.erase(key);
     }
     if (request.kind != channel_request::type::hold || state_service<job_host>().is_closing()) co_return;
-    covey::task<void> stopping = stop_abandoned_job(&state_service<job_service>(), request.job, request.number);
-    co_await std::move(stopping);
+    co_await stop_abandoned_job(&state_service<job_service>(), request.job, request.number);
 }
 
 }  // namespace
@@ -247,11 +242,7 @@ covey::stream<channel_item> open_channel(covey::context& ctx, channel_request re
     const listed_channel listed(std::move(table), ctx.caller(), end);
     first = {channel_item::type::opened, listed.number(), std::move(opening.note)};
     co_yield covey::moved(first);
-    for (;;) {
-        std::optional<channel_item> next = co_await end->read();
-        if (!next) co_return;
-        co_yield covey::moved(*next);
-    }
+    while (std::optional<channel_item> next = co_await end->read()) co_yield covey::moved(*next);
 }
 
 covey::stream<channel_item> open_lasting_channel(covey::context& ctx, channel_request request, std::uint64_t key, std::uint32_t timeout_s) {
@@ -285,22 +276,14 @@ covey::stream<channel_item> open_lasting_channel(covey::context& ctx, channel_re
     first.kind = channel_item::type::opened;
     first.number = listed.number();
     co_yield covey::moved(first);
-    for (;;) {
-        std::optional<channel_item> next = co_await connection->read();
-        if (!next) co_return;
-        co_yield covey::moved(*next);
-    }
+    while (std::optional<channel_item> next = co_await connection->read()) co_yield covey::moved(*next);
 }
 
 covey::task<void> write_channel(covey::context& ctx, std::uint64_t channel, covey::stream<channel_item> items) {
     require_submitter_or_daemon(ctx);
     const std::shared_ptr<channel_end> end = peer_services().get<channel_table>()->find({ctx.caller(), channel});
-    while (end) {
-        std::optional<channel_item> next = co_await items.next();
-        if (!next) co_return;
-        covey::task<void> writing = end->write(std::move(*next));
-        co_await std::move(writing);
-    }
+    if (!end) co_return;
+    while (std::optional<channel_item> next = co_await items.next()) co_await end->write(std::move(*next));
 }
 
 }  // namespace peerd

@@ -37,12 +37,8 @@ held_job::~held_job() {
 }
 
 covey::task<void> held_job::hold_at(covey::peer_id daemon) {
-    covey::task<std::unique_ptr<remote_channel>> opening =
-        open_channel_at(daemon, {.kind = channel_request::type::hold, .job = id(), .number = m_job.submission});
-    std::unique_ptr<remote_channel> channel = co_await std::move(opening);
-    if (!channel) co_return;
-    covey::task<void> joined = join_channel(std::move(channel), make_hold_end(nullptr));
-    co_await std::move(joined);
+    auto channel = co_await open_channel_at(daemon, {.kind = channel_request::type::hold, .job = id(), .number = m_job.submission});
+    if (channel) co_await join_channel(std::move(channel), make_hold_end(nullptr));
 }
 
 /// When a daemon goes, another one takes its place.

@@ -153,9 +153,7 @@ public:
                 co_return channel_item{channel_item::type::exited, std::strtoull(m_end->c_str(), nullptr, 10),
                                        m_end->substr(m_end->find(' ') + 1)};
             }
-            covey::task<void> waiting =
-                wait_until_ready({{m_output.get(), POLLIN, 0}, {m_errors.get(), POLLIN, 0}, {m_report.get(), POLLIN, 0}});
-            co_await std::move(waiting);
+            co_await wait_until_ready({{m_output.get(), POLLIN, 0}, {m_errors.get(), POLLIN, 0}, {m_report.get(), POLLIN, 0}});
         }
         co_return std::nullopt;
     }

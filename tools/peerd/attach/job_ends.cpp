@@ -125,8 +125,7 @@ covey::task<std::optional<channel_item>> tunnel_end::read() {
     while (!read_now(job)) {  // the job sends nothing but its end
         std::optional<channel_item> arrival = take_arrival();
         if (arrival) co_return arrival;
-        covey::task<void> waiting = wait_until_ready(files);
-        co_await std::move(waiting);
+        co_await wait_until_ready(files);
     }
     co_return std::nullopt;
 }

@@ -114,8 +114,7 @@ covey::task<void> lasting_channel::deliver_all() {
             if (!next->text.empty()) throw std::runtime_error(next->text);
             co_return;
         }
-        covey::task<void> writing = m_end->write(std::move(*next));
-        co_await std::move(writing);
+        co_await m_end->write(std::move(*next));
     }
 }
 

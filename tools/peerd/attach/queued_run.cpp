@@ -43,8 +43,7 @@ public:
         for (;;) {
             std::optional<channel_item> item = next_item();
             if (item) co_return item;
-            covey::task<void> waiting = wait_until_ready(files);
-            co_await std::move(waiting);
+            co_await wait_until_ready(files);
         }
     }
 
@@ -100,11 +99,8 @@ private:
     static covey::task<void> carry(covey::peer_id daemon, channel_request request, covey::task<descriptor> connecting) {
         try {
             descriptor socket = co_await std::move(connecting);
-            covey::task<std::unique_ptr<remote_channel>> opening = open_channel_at(daemon, std::move(request));
-            std::unique_ptr<remote_channel> channel = co_await std::move(opening);
-            if (!channel || !socket) co_return;
-            covey::task<void> joined = join_channel(std::move(channel), make_socket_end(std::move(socket)));
-            co_await std::move(joined);
+            std::unique_ptr<remote_channel> channel = co_await open_channel_at(daemon, std::move(request));
+            if (channel && socket) co_await join_channel(std::move(channel), make_socket_end(std::move(socket)));
         } catch (const std::exception&) {
             // The peers see a connection that has closed.
         }
@@ -177,8 +173,7 @@ private:
     covey::task<void> keep_tunnel(std::unique_ptr<remote_channel> tunnel) {
         happening stopped{happening::what::stopped, 0, 0, "the cluster"};
         try {
-            covey::task<void> joined = join_channel(std::move(tunnel), m_proxy);
-            co_await std::move(joined);
+            co_await join_channel(std::move(tunnel), m_proxy);
         } catch (const std::exception& e) {
             stopped.text = "the loss of its daemon: " + words_of(e);
         }

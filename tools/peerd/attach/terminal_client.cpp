@@ -94,8 +94,7 @@ public:
             std::optional<std::string> bytes = m_input ? read_now(m_input.get()) : std::nullopt;
             if (bytes && !bytes->empty()) co_return channel_item{channel_item::type::data, 0, std::move(*bytes)};
             if (bytes) co_return end_input();
-            covey::task<void> waiting = wait_until_ready({{m_input.get(), POLLIN, 0}, {m_resizes.get(), POLLIN, 0}});
-            co_await std::move(waiting);
+            co_await wait_until_ready({{m_input.get(), POLLIN, 0}, {m_resizes.get(), POLLIN, 0}});
         }
     }
 
@@ -105,8 +104,7 @@ public:
         const auto print = [&item] {
             return write_shared(item.kind == channel_item::type::data ? STDOUT_FILENO : STDERR_FILENO, item.text);
         };
-        const bool is_printed = co_await covey::blocking(print);
-        if (!is_printed) throw std::runtime_error("cannot write the output");
+        if (!co_await covey::blocking(print)) throw std::runtime_error("cannot write the output");
     }
 
 private:
@@ -133,8 +131,7 @@ covey::task<void> throw_on_signal(int signals) {
 }
 
 covey::task<void> join_until_signal(std::unique_ptr<remote_channel> channel, std::shared_ptr<channel_end> streams, int signals) {
-    covey::task<void> joined = join_channel(std::move(channel), std::move(streams));
-    co_await covey::when_any(std::move(joined), throw_on_signal(signals));
+    co_await covey::when_any(join_channel(std::move(channel), std::move(streams)), throw_on_signal(signals));
 }
 
 }  // namespace

@@ -60,8 +60,7 @@ job_volumes::outputs::outputs(job_volumes& owner, job_spec spec, const job_order
 covey::task<void> job_volumes::outputs::prepare() {
     if (m_is_alone || m_first != 0 || (!is_named() && m_spec.settings.history.daemons.empty())) co_return;
     const std::string name = output_volume_of(m_spec.id);
-    const bool exists = co_await may_have_volume(name);
-    if (!exists) co_return;
+    if (!co_await may_have_volume(name)) co_return;
     output_volume own;
     co_await open(&own, name);
     volumes::local_changes removals;

@@ -50,14 +50,14 @@ job_volumes::job_volumes(job_service& jobs, job_host& host, own_storage& storage
       m_folders(m_kept, host.programs().workspaces()),
       m_left(keep_left_folders(records_folder(), host.programs().workspaces(), m_kept)) {}
 
-covey::task<storage_site> job_volumes::locate_patiently(std::string name, bool creates, const mounted_volume::logger* tell_cause) {
+covey::task<storage_site> job_volumes::locate_patiently(std::string name, bool creates, mounted_volume::logger tell_cause) {
     bool has_told = false;
     for (const std::chrono::milliseconds give_up = steady_ms() + 10s;;) {
         try {
             co_return co_await locate_volume(name, creates);
         } catch (const covey::error& e) {
             if (e.code() != covey::errc::unreachable || steady_ms() >= give_up) throw;
-            if (!std::exchange(has_told, true)) (*tell_cause)(words_of(e));
+            if (!std::exchange(has_told, true)) tell_cause(words_of(e));
         }
         co_await covey::schedule_after(500ms);
     }
@@ -166,11 +166,9 @@ covey::task<void> job_volumes::share::place_all(const job_spec& spec, std::map<s
         if (!each.how.path.starts_with('/') && !m_workspace->has_fixed_path())
             paths.push_back(request.stable_path.empty() ? folder : request.stable_path + folder.substr(m_folder.size()));
         set_waiting("a commit of the volume " + each.how.name);
-        joined_folder joined = co_await m_owner.m_folders.enter(&each, launch.other_user, std::move(paths));
-        request.joined[folder] = std::move(joined);
+        request.joined[folder] = co_await m_owner.m_folders.enter(&each, launch.other_user, std::move(paths));
     }
-    placed_volumes placed = co_await place_volumes(&request, m_workspace.get(), &m_owner.m_cache);
-    m_placed = std::make_shared<const placed_volumes>(std::move(placed));
+    m_placed = std::make_shared<const placed_volumes>(co_await place_volumes(&request, m_workspace.get(), &m_owner.m_cache));
     m_workspace->show_at(m_placed->plan.second_path);
     const std::function<void()> record = [this] { keep_records(); };
     co_await covey::blocking(record);
@@ -248,14 +246,11 @@ covey::task<void> job_volumes::share::fetch_all(const job_spec& spec, const std:
     for (const volume_mount& each : mounts) {
         if (!each.is_read_only()) continue;
         co_await make_volume(&m_read_only.emplace_back(), each, &spec, nullptr);
-        std::vector<volumes::volume_fence> none;
-        co_await all.emplace_back(&m_read_only.back().value())->open(std::move(none), false);
+        co_await all.emplace_back(&m_read_only.back().value())->open({}, false);
     }
     co_await fetch_together(all);
     for (std::size_t i = 0; i < written && (is_restart || spec.settings.replica.is_sole); ++i) {
-        if (!is_restart && !all[i]->tree()) continue;
-        std::string line = co_await all[i]->describe_start();
-        log(std::move(line));
+        if (is_restart || all[i]->tree()) log(co_await all[i]->describe_start());
     }
 }
 
@@ -266,7 +261,7 @@ covey::task<void> job_volumes::share::make_volume(std::optional<mounted_volume>*
         log("waits for the volume " + how.name + ": " + cause);
     };
     set_waiting("the volume " + how.name);
-    const storage_site site = co_await locate_patiently(how.name, !how.is_read_only(), &tell_cause);
+    const storage_site site = co_await locate_patiently(how.name, !how.is_read_only(), tell_cause);
     if (site.daemon == 0) throw_failure(failure_code::not_found, "there is no volume " + how.name, "`peerd volume list` lists them");
     record_store& records = m_owner.m_jobs.records();
     const bool is_own = site.daemon == records.id();
@@ -478,8 +473,7 @@ covey::task<void> job_volumes::trim_cache() {
         m_kept.trim();
     };
     co_await covey::blocking(trim);
-    const std::set<std::string> all;
-    co_await recover(all);
+    co_await recover({});
     co_await apply_retentions();
 }
 

@@ -91,8 +91,7 @@ private:
     void close_output_volumes();
     std::string records_folder() const { return m_jobs.options().directory + "/mounted"; }
     /// Waits a while for a daemon that is away, so that the job does not use up its requeues at once.
-    static covey::task<storage_site> locate_patiently(std::string name, bool creates,
-                                                      const std::function<void(const std::string&)>* tell_cause);
+    static covey::task<storage_site> locate_patiently(std::string name, bool creates, mounted_volume::logger tell_cause);
     volumes::volume_store open_volume(const storage_site& site, const std::string& name, volumes::volume_writer writer);
     /// Commits the left starts that have one of these volumes, or else leaves them kept. Without any, it tries all.
     covey::task<void> recover(std::set<std::string> needed);

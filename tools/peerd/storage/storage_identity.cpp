@@ -53,8 +53,7 @@ covey::task<std::string> find_storage_fault(bool records_it) {
         recorded = stored.value;
     }
     if (recorded.empty() && !records_it) co_return std::string();
-    const auto read = [&] { own = read_storage_id(*storage.backend(), recorded.empty()); };
-    co_await covey::blocking(read);
+    co_await covey::blocking([&] { own = read_storage_id(*storage.backend(), recorded.empty()); });
     if (recorded.empty() && !own.empty()) {
         const std::optional<std::string> value = own;
         co_await records.put(key, 0, value);
@@ -72,8 +71,7 @@ covey::task<void> withhold_wrong_storage(const job_spec& spec, launch_options& l
     std::string cause;
     if (const auto& left = spec.settings.history.left_storage) {
         bool is_copied = false;
-        const auto look = [&, &storage = state_service<own_storage>()] { is_copied = has_journals(storage, spec); };
-        co_await covey::blocking(look);
+        co_await covey::blocking([&, &storage = state_service<own_storage>()] { is_copied = has_journals(storage, spec); });
         if (!is_copied) cause = "is-on-daemon-" + *left;
     }
     try {

@@ -203,9 +203,7 @@ covey::task<storage_site> locate_volume(std::string name, bool creates) {
         const std::vector<storage_site> sites = co_await ask_all_sites(name);
         site = choose_site(sites, name, creates);
         if (!creates || !site.location.empty()) co_return site;
-        const std::optional<std::string> value = encode_volume_home(site);
-        const bool is_written = co_await records.put(key, 0, value);
-        if (is_written) co_return site;
+        if (co_await records.put(key, 0, encode_volume_home(site))) co_return site;
     }
     throw covey::error(covey::errc::unreachable, "the record store did not confirm the volume " + name + "; try again");
 }
@@ -216,13 +214,12 @@ covey::task<storage_site> locate_results(std::string name, bool may_move) {
     if (own.has_storage && own.location.empty()) {
         const std::string key = std::string(volume_records) + name;
         const record stored = co_await records.get(key);
-        const std::optional<std::string> value = encode_volume_home(own);
         if (stored.version == 0 || (may_move && decode_volume_home(stored.value).daemon != own.daemon)) {
             storage_site home;
             const covey::peer_id peer =
                 stored.version != 0 ? peer_of_daemon(records.daemons(), decode_volume_home(stored.value).daemon) : covey::peer_id();
             if (peer) co_await ask_for_site(peer, name, home);
-            if (home.daemon == 0 || home.is_drained) co_await records.put(key, stored.version, value);
+            if (home.daemon == 0 || home.is_drained) co_await records.put(key, stored.version, encode_volume_home(own));
         }
     }
     co_return co_await locate_volume(name, true);
@@ -231,8 +228,7 @@ covey::task<storage_site> locate_results(std::string name, bool may_move) {
 covey::task<bool> may_have_volume(std::string name) {
     const storage_site own = co_await describe_own_storage(name);
     if (own.has_volume || !own.location.empty()) co_return own.has_volume;
-    const std::string key = std::string(volume_records) + name;
-    const record stored = co_await state_service<record_store>().get(key);
+    const record stored = co_await state_service<record_store>().get(std::string(volume_records) + name);
     co_return stored.version != 0;
 }
 
@@ -249,8 +245,8 @@ covey::task<void> erase_volume_records(std::string name, bool with_home) {
 covey::task<std::vector<storage_site>> survey_storage(covey::context& ctx) {
     const caller who = require_submitter(ctx);
     auto& records = state_service<record_store>();
-    const std::string none, prefix(volume_records);
-    std::vector<storage_site> sites = co_await ask_all_sites(none);
+    const std::string prefix(volume_records);
+    std::vector<storage_site> sites = co_await ask_all_sites("");
     const record_map homes = co_await records.list(prefix);
     for (const auto& each : homes) {
         if (!who.owns(each.first.substr(prefix.size()))) continue;
@@ -317,8 +313,7 @@ covey::task<bool> forget_volume(covey::context& ctx, std::string name, daemon_id
     const caller who = require_submitter(ctx);
     auto& records = state_service<record_store>();
     name = who.own(name);
-    const std::string key = std::string(volume_records) + name;
-    const record stored = co_await records.get(key);
+    const record stored = co_await records.get(std::string(volume_records) + name);
     const bool forgets = stored.version != 0 && (daemon == 0 || decode_volume_home(stored.value).daemon == daemon);
     if (forgets || (daemon != 0 && stored.version == 0)) co_await erase_volume_records(name, forgets);
     if (forgets && daemon == 0) audit(who, "volume forget", name);

@@ -26,8 +26,7 @@ covey::task<std::string> require_writable(caller who, std::string name) {
 }  // namespace
 
 covey::task<std::vector<lost_writers>> read_lost_writers(std::string name) {
-    name.insert(0, lost_writers_prefix);
-    const record stored = co_await state_service<record_store>().get(std::move(name));
+    const record stored = co_await state_service<record_store>().get(lost_writers_prefix + name);
     co_return decode_lost_writers(stored.value);
 }
 
@@ -39,9 +38,7 @@ covey::task<hold_answer> hold_volume(covey::context& ctx, std::uint64_t id, volu
     const std::string volume = co_await require_writable(who, wanted.volume), key = prefix + covey::util::to_hex(id);
     hold_answer answer;
     if (what == hold_action::release) {
-        record_changes removal;
-        removal[key] = std::nullopt;
-        co_await overwrite_records(jobs.records(), removal);
+        co_await overwrite_records(jobs.records(), {{key, std::nullopt}});
         jobs.note_change();
         co_return answer;
     }
@@ -56,13 +53,11 @@ covey::task<hold_answer> hold_volume(covey::context& ctx, std::uint64_t id, volu
                                                     wanted.parent.empty() ? "" : who.stored(wanted.parent)};
     if (what == hold_action::renew || stored.version == 0) {
         ++answer.hold.renewals;
-        const std::optional<std::string> value = encode_volume_hold(answer.hold);
-        co_await jobs.records().put(key, stored.version, value);  // the next call repeats one that has failed
+        co_await jobs.records().put(key, stored.version, encode_volume_hold(answer.hold));  // the next call repeats one that has failed
         jobs.note_change();
     }
     if (!answer.hold.is_granted) co_return answer;
-    const std::vector<lost_writers> lost = co_await read_lost_writers(answer.hold.volume);
-    answer.fences = fences_for(lost, answer.hold.folder, false);
+    answer.fences = fences_for(co_await read_lost_writers(answer.hold.volume), answer.hold.folder, false);
     co_return answer;
 }
 

@@ -104,8 +104,7 @@ covey::task<void> job_volumes::share::catch_up_with_apps() {
     }
     if (names.empty()) co_return;
     record_store& records = m_owner.m_jobs.records();
-    const std::string prefix = active_jobs_prefix + std::string(app_job_prefix);
-    const record_map replicas = co_await records.list(prefix);
+    const record_map replicas = co_await records.list(active_jobs_prefix + std::string(app_job_prefix));
     std::map<std::pair<daemon_id, std::string>, std::string> writers;  // one of those volumes for each daemon and app
     for (const job_record& replica : decode_jobs(replicas)) {
         for (const volume_mount& each : mounts_of(replica.spec)) {

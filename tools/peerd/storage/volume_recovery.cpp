@@ -30,8 +30,7 @@ covey::task<bool> job_volumes::recover_start(left_start* start, bool is_last_try
         std::vector<volumes::volume_store> stores;
         for (std::size_t i = 0; has_changes && obstacle.empty() && i < start->size(); ++i) {
             const mount_facts& facts = (*start)[i].facts;
-            const mounted_volume::logger silence = [](const std::string&) {};
-            const storage_site site = co_await locate_patiently(facts.volume, false, &silence);
+            const storage_site site = co_await locate_patiently(facts.volume, false, [](const std::string&) {});
             if (site.daemon == 0) obstacle = "the volume " + facts.volume + " has been removed";
             const volumes::volume_writer writer = facts.writer.job.empty() ? volumes::volume_writer{.by = facts.writer.by} : facts.writer;
             if (site.daemon != 0) stores.push_back(open_volume(site, facts.volume, writer));

@@ -36,8 +36,7 @@ volume_retention decode_retention(const std::string& value) {
 }  // namespace
 
 covey::task<std::optional<volume_retention>> read_retention(std::string name) {
-    const std::string key = std::string(retention_records) + name;
-    const record stored = co_await state_service<record_store>().get(key);
+    const record stored = co_await state_service<record_store>().get(std::string(retention_records) + name);
     if (stored.version == 0) co_return std::nullopt;
     co_return decode_retention(stored.value);
 }
@@ -57,16 +56,13 @@ covey::task<void> job_volumes::expire(std::string name) {
     if (site.daemon == 0) co_return co_await erase_volume_records(name, false);
     volumes::volume_store volume = open_volume(site, name, {});
     const covey::storage::store storage = volume.storage();
-    const bool is_deleting = co_await storage.exists(volumes::deleting_key);
-    if (!is_deleting) {
+    if (!co_await storage.exists(volumes::deleting_key)) {
         co_await volume.refresh();
         const std::string job = with_owner(owner_in(name), without_owner(name).substr(std::string_view("output-").size()));
         if (volume.version() != 0 && volume.latest().note.by != "job " + job) co_return co_await set_expiry(name, false, false);
         const std::optional<job_record> maker = co_await m_jobs.find(job);
         if (maker && !maker->has_ended()) co_return;
-        const caller administrator;
-        const std::vector<std::string> none;
-        co_await refuse_volume_users(administrator, name, none);
+        co_await refuse_volume_users(caller(), name, {});
         co_await storage.create(volumes::deleting_key, covey::bytes_view());
     }
     const std::vector<std::string> keys = co_await storage.list();

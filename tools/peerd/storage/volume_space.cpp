@@ -17,8 +17,7 @@ namespace peerd {
 covey::task<std::uint64_t> tell_volume_room(covey::context& ctx) {
     job_volumes& own = for_daemon<job_volumes>(ctx);
     if (state_service<job_agent>().runner.report().is_closing) co_return 0;
-    const auto measure = [&own] { return own.room(); };
-    co_return co_await covey::blocking(measure);
+    co_return co_await covey::blocking([&own] { return own.room(); });
 }
 
 covey::task<void> job_volumes::refuse_start(const job_spec& spec, no_room cause) {

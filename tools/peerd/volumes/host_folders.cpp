@@ -210,10 +210,7 @@ covey::task<host_folders::group> host_folders::lock(folder_list folders, bool ta
             const std::lock_guard guard(m_mutex);
             held.folders = takes_neighbours ? connected_to(folders) : folders;
         }
-        for (const std::shared_ptr<host_folder>& each : held.folders) {
-            covey::async_mutex::guard taken = co_await each->busy.lock();
-            held.locks.push_back(std::move(taken));
-        }
+        for (const std::shared_ptr<host_folder>& each : held.folders) held.locks.push_back(co_await each->busy.lock());
         std::unique_lock guard(m_mutex);
         if (takes_neighbours && !std::ranges::includes(held.folders, connected_to(folders))) continue;
         std::set<writer> writers;
@@ -297,8 +294,7 @@ covey::task<bool> host_folders::differs_from_volumes(writer asking) {
             const job_roots roots = asking->roots().value_or(job_roots());
             return files.lacks_commits() || files.tracker()->is_written([&roots] { return mapped_inodes(roots); });
         };
-        const bool differs = co_await covey::blocking(look);
-        if (differs) co_return true;
+        if (co_await covey::blocking(look)) co_return true;
     }
     co_return false;
 }

@@ -116,9 +116,8 @@ covey::task<void> mounted_volume::copy_to(std::string folder, tree_cache* cache)
     const std::function<void()> count = [&] { claim = cache->claim("a copy of the volume " + m_how.name, folder, m_tree->bytes); };
     co_await covey::blocking(count);
     const volumes::local_copy nearby{m_tree->folder, &m_tree->files, volumes::local_copy::use::copy};
-    const volumes::download_options options{&nearby, true};
     const covey::util::descriptor target = volumes::open_folder(folder);
-    co_await volumes::download_files(&m_store, &files, target.get(), options, &m_copying);
+    co_await volumes::download_files(&m_store, &files, target.get(), {&nearby, true}, &m_copying);
     if (m_how.is_read_only()) chmod(folder.c_str(), 0500);
 }
 

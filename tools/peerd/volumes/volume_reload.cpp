@@ -69,8 +69,7 @@ covey::task<std::unique_ptr<folder_update>> mounted_volume::prepare_update(volum
     co_await covey::blocking(compare);
     std::unique_ptr<folder_update> update;
     if (changes.empty()) co_return update;
-    const volumes::download_options options{nullptr, true};
-    co_await volumes::download_files(&m_store, &wanted, source.get(), options, &m_fetching);
+    co_await volumes::download_files(&m_store, &wanted, source.get(), {nullptr, true}, &m_fetching);
     const std::function<void()> copy = [&] {
         covey::util::descriptor folder = volumes::open_below(m_inlet.top, m_inlet.path, O_RDONLY | O_DIRECTORY);
         struct stat status{};
@@ -153,8 +152,7 @@ covey::task<bool> mounted_volume::add_files(volumes::file_changes added, const u
         const std::set<std::string> written = m_tracker.value().written_paths([how] { return mapped_inodes(how->roots()); }, false);
         return std::ranges::none_of(written, [&given](const std::string& each) { return given.contains(each); });
     };
-    const bool only_adds = co_await covey::blocking(select);
-    if (!only_adds) co_return false;
+    if (!co_await covey::blocking(select)) co_return false;
     bool is_whole = true;
     std::unique_ptr<folder_update> update = co_await prepare_update(std::move(next), how, &is_whole);
     volumes::file_changes placed;
