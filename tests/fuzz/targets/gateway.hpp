@@ -2,10 +2,10 @@
 #pragma once
 
 #include <peerd/relay/access_rules.hpp>
+#include <peerd/relay/body_preview.hpp>
 #include <peerd/relay/browser_access.hpp>
 #include <peerd/relay/http2_session.hpp>
 #include <peerd/relay/http_head.hpp>
-#include <peerd/relay/model_finder.hpp>
 #include <peerd/relay/route_policy.hpp>
 
 #include <fuzz/targets/support.hpp>

@@ -2,12 +2,18 @@
 
 #include <peerd/apps/app_changes.hpp>
 #include <peerd/apps/app_service.hpp>
-#include <peerd/apps/user_apps.hpp>
-#include <peerd/apps/volume_fit.hpp>
+#include <peerd/apps/gateway_credentials.hpp>
+#include <peerd/apps/replica_host.hpp>
 #include <peerd/common/audit_log.hpp>
+#include <peerd/common/callers.hpp>
 #include <peerd/common/failure.hpp>
 #include <peerd/common/observer.hpp>
+#include <peerd/jobs/job_agent.hpp>
+#include <peerd/jobs/job_placement.hpp>
 #include <peerd/jobs/job_service.hpp>
+#include <peerd/jobs/shares.hpp>
+#include <peerd/jobs/user_jobs.hpp>
+#include <peerd/jobs/volume_mounts.hpp>
 
 #include <covey/call/expose.hpp>
 #include <covey/call/remote.hpp>
@@ -31,6 +37,12 @@ std::string reserve_app_port(covey::context& ctx, const std::string& name, const
     return for_daemon<app_service>(ctx).reserve_port(name, listen);
 }
 /// @}
+
+/// A remote function for daemons. Returns how many processes of the job this one could run if it were idle, up to `limit`.
+std::uint32_t count_idle_places(covey::context& ctx, const job_spec& spec, std::uint32_t limit) {
+    const host_report own = for_daemon<job_agent>(ctx).runner.report();
+    return own.is_closing ? 0 : count_places({&own, own.capacity, own.gpus, 0}, spec, limit);
+}
 
 namespace {
 
@@ -103,6 +115,91 @@ covey::task<void> check_shared_ports(record_store& records, const std::string& n
             }
         }
     }
+}
+
+/// A local replica would have all GPUs of its daemon, and escape its owner's quota.
+/// Gives a user's request stored names, and leaves only its options. Throws std::runtime_error for another owner's app.
+void adopt_request(const caller& who, app_request& request) {
+    request.name = who.own(request.name);
+    if (!who.is_user || !request.version) return;
+    auto& [build, options] = *request.version;
+    job_settings given = decode_settings(options.extras);
+    given.secrets = build.secrets;
+    given = adopt_settings(who, std::move(given));
+    if (given.ranks || given.max_peers || given.array.tasks || given.array.total || given.array.batch || !given.after.empty() ||
+        !given.outputs.empty())
+        throw_failure(failure_code::bad_argument, "an app takes none of the options that only jobs have");
+    for (std::optional<std::string>* const source : {&given.gateway.tls_cert, &given.gateway.tls_key}) {
+        if (*source && (*source)->starts_with(secret_source))
+            *source = std::string(secret_source) + who.stored((*source)->substr(secret_source.size()));
+    }
+    build.secrets = std::exchange(given.secrets, {});
+    build.by = who.name;
+    options.extras = encode_settings(given);
+    request.version->keep_scheduled();
+}
+
+/// The reverse, for a version's secrets and volumes.
+void show_version(const caller& who, app_version& version) {
+    if (!who.is_user) return;
+    job_settings settings = decode_settings(version.options.extras);
+    for (std::string& each : version.build.secrets) each = who.shown(each);
+    for (auto& each : settings.volumes) each.second = who.shown(each.second);
+    for (std::optional<std::string>* const source : {&settings.gateway.tls_cert, &settings.gateway.tls_key}) {
+        if (*source && (*source)->starts_with(secret_source))
+            *source = std::string(secret_source) + who.shown((*source)->substr(secret_source.size()));
+    }
+    version.options.extras = encode_settings(settings);
+}
+
+/// Throws std::runtime_error if the app is a user's, and would get what that user may not have.
+covey::task<void> check_app_of_user(record_store& records, std::string name, const app_definition& app) {
+    constexpr std::uint16_t first_open_port = 1024;
+    constexpr std::size_t max_apps_of_user = 32;
+    const std::string user = owner_in(name);
+    if (user.empty()) co_return;
+    job_spec replica = replica_spec(std::string(app_job_prefix) + name + ":0", app, 0);
+    for (const auto* const source : {&replica.settings.gateway.tls_cert, &replica.settings.gateway.tls_key}) {
+        if (*source && !(*source)->starts_with(secret_source))
+            throw_failure(failure_code::auth_failed, "not allowed: a user's certificate cannot be a file of the gateway",
+                          "store it as a secret, and write secret:NAME");
+    }
+    for (const gateway_address& each : app.gateways) {
+        if (const std::uint16_t port = covey::endpoint::parse(each.listen).port; port != 0 && port < first_open_port)
+            throw_failure(failure_code::auth_failed, "not allowed: ports below 1024 are for the apps of administrators");
+    }
+    for (std::string& each : gateway_secrets(app.versions.at(0))) replica.settings.secrets.push_back(std::move(each));
+    co_await require_shares(records, replica);
+    const record_map own = co_await records.list(std::string(apps_prefix) + with_owner(user, ""));
+    if (own.size() >= max_apps_of_user && !own.contains(std::string(apps_prefix) + name))
+        throw_failure(failure_code::overloaded, user + " has 32 apps already", "remove some");
+}
+
+/// Refuses an app whose replicas need one daemon for their volumes, and fit on none.
+/// Throws failure_code::conflict if the daemons together could run more of its replicas than any one of them.
+covey::task<void> check_volume_fit(record_store& records, const std::string& name, const app_definition& app) {
+    const job_spec spec = replica_spec(std::string(app_job_prefix) + name + ":0", app, 0);
+    const std::uint32_t replicas = app.versions.at(0).options.max, wanted = replicas * spec.peers;
+    if (wanted == 1 || !attaches_volumes(spec.settings)) co_return;
+    const std::vector<covey::member> daemons = records.daemons();
+    std::uint32_t best = 0, all = 0;
+    for (const covey::member& each : daemons) {
+        if (each.state() != covey::member_state::alive) continue;
+        const covey::call_options there = covey::on(each.id(), {.deadline = std::chrono::seconds(5)});
+        std::uint32_t places = 0;
+        try {
+            places = co_await covey::remote(there, count_idle_places, spec, wanted);
+        } catch (const std::exception&) {
+            co_return;  // it may have the room
+        }
+        best = std::max(best, places);
+        all += places;
+    }
+    if (best >= wanted || all / spec.peers <= best / spec.peers) co_return;
+    throw_failure(failure_code::conflict,
+                  "the replicas of an app with a writable volume run on one daemon, and none has room for more than " +
+                      std::to_string(best / spec.peers) + " of its " + std::to_string(replicas),
+                  "add :ro to the volume's path if they only read, or :shared if each writes its own files, or lower --max");
 }
 
 covey::task<void> check_definition(record_store& records, const std::string& name, const app_definition& app) {
@@ -424,3 +521,4 @@ template struct covey::expose<peerd::list_app_definitions>;
 template struct covey::expose<peerd::tell_app_details>;
 template struct covey::expose<peerd::tell_app_version>;
 template struct covey::expose<peerd::tell_app_warnings>;
+template struct covey::expose<peerd::count_idle_places>;

@@ -4,7 +4,7 @@
 #include <peerd/bundles/workspace.hpp>
 #include <peerd/common/failure.hpp>
 #include <peerd/jobs/job_service.hpp>
-#include <peerd/relay/forced_stops.hpp>
+#include <peerd/relay/replica_ports.hpp>
 #include <peerd/relay/response_checks.hpp>
 
 #include <covey/call/expose.hpp>
@@ -12,11 +12,11 @@
 #include <covey/sched/blocking.hpp>
 #include <covey/util/files.hpp>
 
+#include <sys/stat.h>
+
 #include <algorithm>
 #include <filesystem>
 #include <thread>
-
-#include <sys/stat.h>
 
 namespace peerd {
 

@@ -1,14 +1,34 @@
 // Cron expressions, and the decision when a schedule starts a job. No I/O; times are seconds since 1970.
 #pragma once
 
-#include <peerd/apps/time_zone.hpp>
-
 #include <cstdint>
+#include <memory>
 #include <optional>
 #include <string>
 #include <string_view>
 
 namespace peerd {
+
+/// Converts between UTC and local time with the system's zone database.
+class time_zone {
+public:
+    /// When the clocks show a local time. `first` and `last` differ if it is repeated. If it is skipped, both are the time of the change.
+    struct occurrences {
+        std::int64_t first = 0;
+        std::int64_t last = 0;
+        bool is_skipped = false;
+    };
+
+    /// Takes an IANA name such as "Europe/Berlin". Throws std::runtime_error.
+    explicit time_zone(const std::string& name);
+
+    std::int64_t to_local(std::int64_t utc) const;
+    occurrences to_utc(std::int64_t local) const;
+
+private:
+    struct rules;
+    std::shared_ptr<const rules> m_rules;
+};
 
 /// Minute, hour, day of month, month and weekday, as in crontab(5).
 class cron_expression {

@@ -1,4 +1,4 @@
-// Keeps others from the TCP ports of one replica, where neither the app's address nor its token restricts them.
+// Chooses a replica's port, and keeps others from its TCP ports where neither the app's address nor its token restricts them.
 //
 // Each call of `listen` in the replica waits while the guard copies its socket and restricts that. This needs no privilege, and changes
 // nothing else on the host. Where the kernel allows neither, the guard looks for listeners, and fails at one that is beyond loopback.
@@ -9,6 +9,7 @@
 #include <covey/core/endpoint.hpp>
 #include <covey/task/event.hpp>
 
+#include <cstdint>
 #include <mutex>
 #include <set>
 #include <thread>
@@ -16,6 +17,10 @@
 struct seccomp_notif;
 
 namespace peerd {
+
+/// Returns a free port that no daemon of this host takes while `reservation` is open. The port itself stays unbound, because a server
+/// without SO_REUSEADDR could not bind it otherwise. Throws std::system_error.
+std::uint16_t reserve_replica_port(descriptor& reservation);
 
 /// Returns false if the kernel says that no TCP socket listens at the port. Unlike a connection, the program does not notice this.
 bool may_have_listener(std::uint16_t port);
@@ -27,7 +32,7 @@ public:
         std::uint16_t port = 0;       ///< to which its gateways connect
         bool is_open = false;         ///< anyone may reach that one
         bool has_workers = false;     ///< other hosts must reach its mesh, whose ports the kernel chooses
-        bool excludes_users = false;  ///< of this host, too; see replica_keys.hpp
+        bool excludes_users = false;  ///< of this host, too; see replica_ports.hpp
     };
 
     /// `failed` is set once there is a `failure`. Throws std::system_error.

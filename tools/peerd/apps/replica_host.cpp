@@ -2,14 +2,12 @@
 
 #include <peerd/apps/gateway_credentials.hpp>
 #include <peerd/apps/idle_stops.hpp>
-#include <peerd/apps/replica_ports.hpp>
 #include <peerd/bundles/workspace.hpp>
 #include <peerd/common/services.hpp>
 #include <peerd/hosting/confinement.hpp>
 #include <peerd/jobs/volume_mounts.hpp>
 #include <peerd/jobs/volume_queue.hpp>
-#include <peerd/relay/forced_stops.hpp>
-#include <peerd/relay/open_streams.hpp>
+#include <peerd/relay/replica_ports.hpp>
 #include <peerd/volumes/shared_mounts.hpp>
 
 #include <covey/sched/blocking.hpp>

@@ -1,7 +1,7 @@
 #include <peerd/attach/async_io.hpp>
 
 #include <peerd/launch/process_group.hpp>
-#include <peerd/relay/replica_keys.hpp>
+#include <peerd/relay/replica_ports.hpp>
 
 #include <covey/task/event.hpp>
 

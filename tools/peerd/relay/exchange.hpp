@@ -3,7 +3,6 @@
 
 #include <peerd/relay/body_preview.hpp>
 #include <peerd/relay/request_extras.hpp>
-#include <peerd/relay/token_meter.hpp>
 
 namespace peerd::relaying {
 

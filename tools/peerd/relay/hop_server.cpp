@@ -1,6 +1,6 @@
 #include <peerd/relay/hop_server.hpp>
 
-#include <peerd/relay/session_link.hpp>
+#include <peerd/relay/session_directory.hpp>
 
 namespace peerd::relaying {
 

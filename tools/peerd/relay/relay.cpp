@@ -1,12 +1,8 @@
 #include <peerd/relay/relay.hpp>
 
-#include <peerd/relay/health_probe.hpp>
 #include <peerd/relay/hop_server.hpp>
 #include <peerd/relay/response_checks.hpp>
 #include <peerd/relay/shared_port.hpp>
-#include <peerd/relay/token_meter.hpp>
-
-#include <covey/util/text.hpp>
 
 #include <stdexcept>
 
@@ -124,29 +120,6 @@ hop_address app_relay::hop(const std::string& bind_host, const std::string& adve
     return m_engine->hops.open(m_engine->loop, bind_host, advertised_host);
 }
 
-covey::task<health_result> app_relay::probe(health_check check) {
-    if (covey::util::has_control(check.path) || check.path.find(' ') != std::string::npos)
-        co_return health_result{"the health check's path has a space or a control character"};
-    if (!check.path.empty() && covey::util::has_control(check.token))
-        co_return health_result{"the health check's token has a control character"};
-    if (check.path.starts_with(grpc_health_path)) check.protocol = program_protocol::http2;
-    m_engine->loop.start();
-    // HTTP/1.1 comes first, because a server logs the other as an error.
-    std::optional<health_result> first;
-    for (const program_protocol tried : {program_protocol::http1, program_protocol::http2}) {
-        if (check.protocol != program_protocol::unknown && check.protocol != tried) continue;
-        const auto result = std::make_shared<relaying::probe_result>();
-        {
-            const relay_lock lock(m_engine->loop);
-            m_engine->loop.spawn<relaying::health_probe>(check, tried, result);
-        }
-        co_await result->is_known.wait();
-        const health_result& found = result->found;
-        if (found.protocol == tried || found.complaint.empty()) co_return found;
-        if (!first) first = found;
-        if (!found.has_connected || found.has_timed_out) break;
-    }
-    co_return first.value_or(health_result{"this peerd was built without nghttp2, which gRPC needs (Debian: libnghttp2-dev)"});
-}
+relaying::reactor& app_relay::loop() const noexcept { return m_engine->loop; }
 
 }  // namespace peerd

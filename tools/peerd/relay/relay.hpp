@@ -25,6 +25,7 @@ namespace peerd {
 
 namespace relaying {
 struct engine;
+class reactor;
 class router;
 class shared_port;
 }  // namespace relaying
@@ -170,6 +171,8 @@ public:
     covey::task<health_result> probe(health_check check);
 
 private:
+    relaying::reactor& loop() const noexcept;
+
     std::shared_ptr<relaying::engine> m_engine;
 };
 

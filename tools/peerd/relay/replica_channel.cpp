@@ -1,6 +1,5 @@
 #include <peerd/relay/replica_channel.hpp>
 
-#include <peerd/relay/forced_stops.hpp>
 #include <peerd/relay/sockets.hpp>
 
 #include <covey/util/backoff.hpp>
@@ -11,6 +10,11 @@ namespace {
 
 /// On loopback, a handshake that is not dropped is over long before the first pause.
 constexpr covey::util::backoff redial_backoff{4ms, 32ms};
+
+/// `response`: its first bytes.
+bool begins_event_stream(std::string_view response) noexcept {
+    return response.substr(0, response.find("\r\n\r\n")).find("text/event-stream") != std::string_view::npos;
+}
 
 }  // namespace
 

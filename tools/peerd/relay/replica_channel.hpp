@@ -5,7 +5,7 @@
 #pragma once
 
 #include <peerd/relay/channel.hpp>
-#include <peerd/relay/open_streams.hpp>
+#include <peerd/relay/replica_ports.hpp>
 
 namespace peerd::relaying {
 

@@ -1,13 +1,11 @@
 #include <peerd/relay/request_extras.hpp>
 
-#include <peerd/relay/browser_access.hpp>
-
 #include <covey/util/hex.hpp>
+
+#include <openssl/rand.h>
 
 #include <array>
 #include <stdexcept>
-
-#include <openssl/rand.h>
 
 namespace peerd::relaying {
 

@@ -1,7 +1,7 @@
 // What an app's options add to one request: a browser's login, CORS, sessions and the access log. Plain requests have none of it.
 #pragma once
 
-#include <peerd/relay/login_scope.hpp>
+#include <peerd/relay/browser_access.hpp>
 #include <peerd/relay/shared_port.hpp>
 
 namespace peerd::relaying {

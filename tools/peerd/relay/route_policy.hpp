@@ -1,15 +1,25 @@
 // Chooses the replica for a request, without I/O.
 #pragma once
 
-#include <peerd/relay/prompt_prefixes.hpp>
-
 #include <cstdint>
 #include <optional>
 #include <span>
 #include <string>
 #include <string_view>
+#include <vector>
 
 namespace peerd::relaying {
+
+/// Remembers which prefixes each replica was given, in a table of fixed size where new entries overwrite old ones.
+class prefix_table {
+public:
+    void add(std::uint64_t replica, std::span<const std::uint64_t> prefixes);
+    /// Returns the length in blocks of the longest prefix that the replica was given.
+    std::size_t match(std::uint64_t replica, std::span<const std::uint64_t> prefixes) const noexcept;
+
+private:
+    std::vector<std::uint64_t> m_entries;  // empty until the first prompt
+};
 
 /// Is the same in every daemon and version, so that all ports agree on a key's replica.
 std::uint64_t route_hash(std::string_view text) noexcept;

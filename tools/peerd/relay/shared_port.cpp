@@ -1,8 +1,6 @@
 #include <peerd/relay/shared_port.hpp>
 
 #include <peerd/relay/browser_access.hpp>
-#include <peerd/relay/client_connection.hpp>
-#include <peerd/relay/login_scope.hpp>
 
 #include <algorithm>
 #include <tuple>
@@ -116,8 +114,7 @@ struct shared_port::request {
 
 shared_port::shared_port(reactor& loop, const std::string& address, connection_limit& limit)
     : activity(loop),
-      m_listener(&loop.spawn<listener>(
-          address, limit, [this](accepted_socket client) { this->loop().spawn<client_connection>(*this, std::move(client)); })),
+      m_listener(&loop.spawn<listener>(address, limit, [this](accepted_socket client) { serve(std::move(client)); })),
       m_address(m_listener->address()) {}
 
 bool shared_port::has_open_app() const noexcept {

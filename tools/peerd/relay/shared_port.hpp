@@ -52,6 +52,8 @@ private:
     struct request;
 
     void step() override {}
+    /// In client_connection.cpp.
+    void serve(accepted_socket client);
     bool has_open_app() const noexcept;
     const tls_certificate* certificate_for(std::string_view host) const;
     void find_candidates(std::string_view host, std::string_view path);

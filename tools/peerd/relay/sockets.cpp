@@ -1,6 +1,6 @@
 #include <peerd/relay/sockets.hpp>
 
-#include <peerd/relay/replica_keys.hpp>
+#include <peerd/relay/replica_ports.hpp>
 
 #include <algorithm>
 #include <cerrno>

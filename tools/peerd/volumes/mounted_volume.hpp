@@ -3,7 +3,6 @@
 
 #include <peerd/hosting/job_roots.hpp>
 #include <peerd/volumes/folder_tracker.hpp>
-#include <peerd/volumes/folder_update.hpp>
 #include <peerd/volumes/mount_record.hpp>
 #include <peerd/volumes/tree_cache.hpp>
 #include <peerd/volumes/volume_mount.hpp>
@@ -13,6 +12,8 @@
 #include <optional>
 
 namespace peerd {
+
+class folder_update;
 
 /// Replaces the target of a link at `path` in a folder, if it leads into that through one of the folder's temporary paths.
 void make_link_relative(volumes::file_entry& entry, const std::string& path, const std::vector<std::string>& temporary_paths);

@@ -1,11 +1,13 @@
-#include <peerd/relay/replica_keys.hpp>
-
-#include <cstring>
-#include <map>
-#include <mutex>
+#include <peerd/relay/replica_ports.hpp>
 
 #include <arpa/inet.h>
 #include <netinet/tcp.h>
+
+#include <array>
+#include <atomic>
+#include <cstring>
+#include <map>
+#include <mutex>
 
 namespace peerd {
 
@@ -13,6 +15,9 @@ namespace {
 
 std::mutex replica_keys_mutex;  // guards the next
 std::map<std::uint16_t, std::string> replica_keys;
+
+std::array<std::atomic<std::uint8_t>, UINT16_MAX + 1> stops_by_port{};
+std::array<std::atomic<std::uint32_t>, UINT16_MAX + 1> streams_by_port{};
 
 }  // namespace
 
@@ -48,5 +53,19 @@ std::string replica_key_of(std::uint16_t port) {
     const auto found = replica_keys.find(port);
     return found != replica_keys.end() ? found->second : std::string();
 }
+
+void note_forced_stop(std::uint16_t port) noexcept { ++stops_by_port[port]; }
+
+void note_forced_stop_of_all() noexcept {
+    for (auto& each : stops_by_port) ++each;
+}
+
+unsigned forced_stops(std::uint16_t port) noexcept { return stops_by_port[port]; }
+
+open_stream::open_stream(std::uint16_t port) noexcept : m_port(port) { ++streams_by_port[port]; }
+
+open_stream::~open_stream() { --streams_by_port[m_port]; }
+
+std::size_t open_streams(std::uint16_t port) noexcept { return streams_by_port[port]; }
 
 }  // namespace peerd
