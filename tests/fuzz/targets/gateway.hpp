@@ -106,7 +106,6 @@ inline void check_http2(std::string_view text, bool is_client) {
     std::vector<std::unique_ptr<relay::channel>> streams;
     const auto keep = [&streams](std::unique_ptr<relay::channel> stream) { streams.push_back(std::move(stream)); };
     const auto session = is_client ? relay::http2_session::accept(owner, transport, keep) : relay::http2_session::dial(owner, transport);
-    if (!session || !relay::message_reader::for_request()) return;
     if (is_client) transport.add_input("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n");
     if (!is_client) streams.emplace_back(session->open(owner))->send("POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 2\r\n\r\nab");
     for (std::size_t at = 0; at < text.size(); at += 37) {

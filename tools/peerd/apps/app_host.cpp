@@ -44,6 +44,13 @@ std::uint32_t count_idle_places(covey::context& ctx, const job_spec& spec, std::
     return own.is_closing ? 0 : count_places({&own, own.capacity, own.gpus, 0}, spec, limit);
 }
 
+/// A remote function for daemons. Throws unless this one could be a gateway of the version.
+covey::task<void> check_app_gateway(covey::context& ctx, app_version version, bool is_exposed) {
+    app_service& apps = for_daemon<app_service>(ctx);
+    check_gateway_settings(decode_settings(version.options.extras).gateway);
+    co_await apps.check_credentials(version, is_exposed);
+}
+
 namespace {
 
 using namespace std::chrono_literals;
@@ -283,8 +290,7 @@ covey::task<std::string> wait_for_rollout(record_store& records, const std::stri
 covey::task<void> wait_for_other_builds(const app_service& apps, const std::string& name, std::uint64_t build, replica_state state) {
     const auto is_left = [&](const replica_status& each) { return each.build != build && each.state < state; };
     for (const std::chrono::milliseconds give_up = steady_ms() + 15s; steady_ms() < give_up;) {
-        const std::vector<replica_status> replicas = apps.details(name).replicas;
-        if (std::none_of(replicas.begin(), replicas.end(), is_left)) co_return;
+        if (std::ranges::none_of(apps.details(name).replicas, is_left)) co_return;
         co_await covey::schedule_after(20ms);
     }
 }
@@ -363,12 +369,6 @@ covey::task<void> refresh_daemons(record_store& records) {
         if (each.state() == covey::member_state::alive) calls.spawn(refresh_daemon(each.id()));
     }
     co_await calls.join();
-}
-
-covey::task<void> check_app_gateway(covey::context& ctx, app_version version, bool is_exposed) {
-    app_service& apps = for_daemon<app_service>(ctx);
-    check_gateway_settings(decode_settings(version.options.extras).gateway);
-    co_await apps.check_credentials(version, is_exposed);
 }
 
 covey::task<void> check_app_request(covey::context& ctx, app_request request) {
@@ -501,11 +501,7 @@ covey::task<app_snapshot> tell_app_version(covey::context& ctx, std::string name
 
 std::vector<std::string> tell_app_warnings(covey::context& ctx, const std::string& name) {
     const std::string stored = require_submitter(ctx).own(name);
-    app_service& apps = state_service<app_service>();
-    std::set<std::string> all = apps.replicas().warnings(stored);
-    for (const std::string& each : apps.response_warnings(stored)) all.insert(each);
-    if (apps.lacks_token(stored)) all.insert(missing_token_warning);
-    return {all.begin(), all.end()};
+    return state_service<app_service>().warnings(stored);
 }
 
 }  // namespace peerd

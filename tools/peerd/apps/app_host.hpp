@@ -81,8 +81,6 @@ covey::task<void> check_new_token(record_store& records, const std::string& secr
 
 /// Changes the current version, and keeps its replicas unless it stops being local.
 covey::task<app_definition> scale_app(covey::context& ctx, std::string name, app_limits limits);
-/// For daemons. Throws unless this one could be a gateway of the version.
-covey::task<void> check_app_gateway(covey::context& ctx, app_version version, bool is_exposed);
 /// Records a rollout, and returns when the new version serves alone. The rollout continues if the caller or this daemon is lost.
 covey::task<app_definition> roll_app(covey::context& ctx, app_request request);
 /// Makes the checks of `roll_app`, and changes nothing.

@@ -1,6 +1,5 @@
 #include <peerd/apps/app_service.hpp>
 
-#include <peerd/apps/idle_stops.hpp>
 #include <peerd/bundles/workspace.hpp>
 #include <peerd/common/failure.hpp>
 #include <peerd/jobs/job_service.hpp>
@@ -30,8 +29,7 @@ constexpr auto refusal_time = 1s;               // after a failed start
 constexpr std::chrono::milliseconds max_successor_wait = 60s;
 
 bool has_version_for(daemon_id home, const app_entry& entry) {
-    const std::vector<const app_definition*> all = entry.definitions();
-    return std::any_of(all.begin(), all.end(), [home](const app_definition* each) { return app_controller::is_in_charge(home, *each); });
+    return std::ranges::any_of(entry.definitions(), [home](const auto* each) { return app_controller::is_in_charge(home, *each); });
 }
 
 void add_replica_writes(std::vector<record_write>& writes, app_controller::changes made, const record_map& records) {
@@ -250,14 +248,17 @@ app_details app_service::details(const std::string& name) const {
     return all;
 }
 
-std::vector<std::string> app_service::response_warnings(const std::string& name) const {
+std::vector<std::string> app_service::warnings(const std::string& name) const {
+    std::set<std::string> all = m_replicas.warnings(name);
     const std::lock_guard lock(m_mutex);
-    const app_entry& own_entry = entry_of(name);
-    if (!own_entry.current) return {};
-    const app_version& version = own_entry.current->versions.front();
-    const bool may_move = !own_entry.current->is_plain();
-    const bool scales_down = version.options.min < version.options.max && (version.options.max > 1 || version.build.idle_s != 0);
-    return relaying::response_warnings(name, scales_down || may_move);
+    if (const auto found = m_apps.find(name); found != m_apps.end() && found->second.gateway.lacks_token())
+        all.insert(missing_token_warning);
+    if (const std::optional<app_definition>& current = entry_of(name).current) {
+        const auto& [build, options] = current->versions.front();
+        const bool scales_down = options.min < options.max && (options.max > 1 || build.idle_s != 0), may_move = !current->is_plain();
+        for (const std::string& each : relaying::response_warnings(name, scales_down || may_move)) all.insert(each);
+    }
+    return {all.begin(), all.end()};
 }
 
 // ---- Control
@@ -270,13 +271,8 @@ void app_service::control_local(const std::string& name, app& each, time now) {
     if (!each.local) each.local.emplace(name, m_records.id());
     app_controller::changes made = each.local->step(entry, {}, m_reports, now);
     for (job_spec& spec : made.starts) m_replicas.start_local(std::move(spec));
-    const auto choose = [&made](const replica_report& replica) {
-        const auto stop = made.stops.find(replica.id);
-        if (stop == made.stops.end()) return false;
-        if (stop->second == stopped_by_scaling) idle_stops::of_daemon().add(replica.address());
-        return true;
-    };
-    if (!made.stops.empty()) m_replicas.retire(choose);
+    for (const auto& [id, cause] : made.stops)
+        m_replicas.retire([&id](const replica_report& replica) { return replica.id == id; }, cause == stopped_by_scaling);
     if (each.local->conclusion(entry)) m_setup.records_changed.set();
 }
 

@@ -48,13 +48,8 @@ public:
     std::string reserve_port(const std::string& name, const std::string& listen);
     /// Returns what this daemon has heard, which is complete if it is a gateway of the app.
     app_details details(const std::string& name) const;
-    bool lacks_token(const std::string& name) const {
-        const std::lock_guard lock(m_mutex);
-        const auto found = m_apps.find(name);
-        return found != m_apps.end() && found->second.gateway.lacks_token();
-    }
-    /// Returns how the responses that this gateway has seen do not fit the app's --prefix.
-    std::vector<std::string> response_warnings(const std::string& name) const;
+    /// Returns what is wrong with the app's token and replicas here, and with the responses that this gateway has seen.
+    std::vector<std::string> warnings(const std::string& name) const;
     const access_files& access_logs() const noexcept { return m_access_files; }
 
     /// Has the scheduled replicas replaced on other daemons.

@@ -8,9 +8,9 @@
 #include <charconv>
 #include <chrono>
 #include <ctime>
+#include <iterator>
 #include <limits>
 #include <sstream>
-#include <stdexcept>
 #include <vector>
 
 namespace peerd {
@@ -86,8 +86,7 @@ std::vector<std::string> split_cron_fields(std::string text) {
     }
     if (text.starts_with('@')) reject_cron(text + " is not supported; use @hourly, @daily, @weekly, @monthly, @yearly or five fields");
     std::istringstream words(text);
-    std::vector<std::string> fields;
-    for (std::string each; words >> each;) fields.push_back(each);
+    std::vector<std::string> fields{std::istream_iterator<std::string>(words), {}};
     if (fields.size() != 5) reject_cron("it needs five fields, as in \"30 2 * * *\"");
     return fields;
 }

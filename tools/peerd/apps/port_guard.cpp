@@ -21,7 +21,6 @@
 #include <sys/uio.h>
 #include <sys/un.h>
 
-#include <array>
 #include <cerrno>
 #include <cstddef>
 #include <cstring>

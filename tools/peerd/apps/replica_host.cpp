@@ -1,7 +1,6 @@
 #include <peerd/apps/replica_host.hpp>
 
 #include <peerd/apps/gateway_credentials.hpp>
-#include <peerd/apps/idle_stops.hpp>
 #include <peerd/bundles/workspace.hpp>
 #include <peerd/common/services.hpp>
 #include <peerd/hosting/confinement.hpp>
@@ -398,7 +397,6 @@ void replica_host::follow(const std::shared_ptr<replica>& followed, const replic
         if (!cause.empty() && each.has_failed_write) report.failure.append("; ").append(read_only_advice);
         if (!cause.empty() || attempt.is_unwanted || result != outcome::running) enter(each, replica_state::stopping);
     }
-    if (attempt.is_over) idle_stops::of_daemon().remove(report.address());
     if (attempt.is_over) return enter(each, replica_state::ended);
     if (report.state == replica_state::unhealthy) serves_sessions(each, each.health_timeout, false);
     if (report.state != replica_state::stopping || !report.has_main || each.is_ending) return;
@@ -426,7 +424,7 @@ void replica_host::follow(const std::shared_ptr<replica>& followed, const replic
         if (now - each.deadline < limit || is_leaving) return;
         cause = "this replica was stopped with requests in progress; see peerd deploy --drain-timeout";
     }
-    if (cause.empty() && (is_surplus || idle_stops::of_daemon().remove(report.address())))
+    if (cause.empty() && (is_surplus || each.is_idle))
         cause = "this replica was stopped for lack of requests, which ends any background work; see peerd deploy --min and --idle";
     each.is_ending = true;
     if (is_running) note_forced_stop(each.health.check().port);
@@ -475,10 +473,11 @@ void replica_host::start_local(job_spec spec) {
     m_changed.set();
 }
 
-void replica_host::retire(const std::function<bool(const replica_report&)>& is_chosen) {
+void replica_host::retire(const std::function<bool(const replica_report&)>& is_chosen, bool is_idle) {
     const std::lock_guard lock(m_mutex);
     for (const auto& [key, each] : m_replicas) {
         if (!is_chosen(each->report)) continue;
+        each->is_idle = each->is_idle || is_idle;
         if (!each->retired_at) each->retired_at = steady_ms();
         if (each->report.state < replica_state::stopping) enter(*each, replica_state::stopping);
     }

@@ -37,8 +37,8 @@ public:
     /// Returns what is wrong with the app's replicas that serve, each thing once.
     std::set<std::string> warnings(const std::string& app) const;
     void start_local(job_spec spec);
-    /// The chosen replicas get no more requests, and end after their last one.
-    void retire(const std::function<bool(const replica_report&)>& is_chosen);
+    /// The chosen replicas get no more requests, and end after their last one. `is_idle`: they stop for lack of requests.
+    void retire(const std::function<bool(const replica_report&)>& is_chosen, bool is_idle = false);
     /// The workspace of a local version outlasts its processes, so that a start after idleness costs only the exec.
     void keep_workspaces(const std::set<std::pair<std::string, std::uint64_t>>& versions);
 
@@ -60,6 +60,7 @@ private:
         bool has_failed_write = false;  // by its error output
         std::optional<bool> has_calls;  // spawned ones; nothing until it has been asked
         bool is_ending = false;
+        bool is_idle = false;  // as given to `retire`, because a local one has no job record that could say so
         bool has_sessions = false;
         bool cuts_streams = false;  // it has no --drain-timeout, and a successor may have to wait for it
         std::optional<time> retired_at;

@@ -4,6 +4,7 @@
 #include <covey/util/backoff.hpp>
 
 #include <algorithm>
+#include <array>
 #include <cmath>
 #include <tuple>
 #include <utility>
@@ -24,15 +25,8 @@ constexpr covey::util::backoff replica_backoff{1s, 16s};
 }  // namespace
 
 const char* state_name(replica_state state) noexcept {
-    switch (state) {
-        case replica_state::queued: return "queued";
-        case replica_state::starting: return "starting";
-        case replica_state::ready: return "running";
-        case replica_state::unhealthy: return "unhealthy";
-        case replica_state::stopping: return "stopping";
-        case replica_state::ended: return "ended";
-    }
-    return "unknown";
+    constexpr std::array names{"queued", "starting", "running", "unhealthy", "stopping", "ended"};
+    return state <= replica_state::ended ? names[static_cast<std::size_t>(state)] : "unknown";
 }
 
 /// One step. Fresh replicas are those that may stay; stale ones serve until fresh ones are ready.

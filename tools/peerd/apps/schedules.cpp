@@ -17,7 +17,6 @@
 #include <covey/util/hex.hpp>
 
 #include <cstdio>
-#include <cstdlib>
 
 namespace peerd {
 

@@ -16,6 +16,14 @@ struct job_hold::table {
     std::multiset<std::string> ids;
 };
 
+/// A remote function for daemons.
+std::vector<std::string> tell_held_jobs(covey::context& ctx) {
+    for_daemon<job_service>(ctx);
+    const std::shared_ptr<job_hold::table> table = peer_services().get<job_hold::table>();
+    const std::lock_guard lock(table->mutex);
+    return {table->ids.begin(), table->ids.end()};
+}
+
 namespace {
 
 /// Other jobs that run have a channel to their command, and end with that.
@@ -70,13 +78,6 @@ covey::task<void> abandoned_jobs::sweep() {
         if (now - since <= reconnect_timeout()) continue;
         co_await stop_abandoned_job(&m_jobs, job.spec.id, job.submission);
     }
-}
-
-std::vector<std::string> tell_held_jobs(covey::context& ctx) {
-    for_daemon<job_service>(ctx);
-    const std::shared_ptr<job_hold::table> table = peer_services().get<job_hold::table>();
-    const std::lock_guard lock(table->mutex);
-    return {table->ids.begin(), table->ids.end()};
 }
 
 }  // namespace peerd

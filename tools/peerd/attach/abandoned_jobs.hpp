@@ -39,7 +39,4 @@ private:
     std::map<std::pair<std::string, std::uint64_t>, std::chrono::steady_clock::time_point> m_unheld_since;  // by id and submission
 };
 
-/// A remote function for daemons.
-std::vector<std::string> tell_held_jobs(covey::context& ctx);
-
 }  // namespace peerd

@@ -56,8 +56,7 @@ covey::stream<channel_item> items_of_end(std::shared_ptr<channel_end> from) {
 /// Never returns, because more may come from the daemon.
 covey::task<void> send_items(covey::peer_id daemon, std::uint64_t channel, std::shared_ptr<channel_end> from) {
     co_await covey::remote(covey::on(daemon), write_channel, channel, items_of_end(std::move(from)));
-    covey::event never;
-    co_await never.wait();
+    co_await covey::event().wait();
 }
 
 covey::task<void> receive_items(remote_channel* from, std::shared_ptr<channel_end> to) {
@@ -132,14 +131,12 @@ covey::task<void> stay_connected(std::unique_ptr<remote_channel> far, lasting_ch
         far = co_await reconnect(daemon, key, channel->was_silent(std::chrono::seconds(30)), &loss);
     }
     channel->fail(loss);
-    covey::event never;
-    co_await never.wait();
+    co_await covey::event().wait();
 }
 
 covey::task<void> keep_sending(lasting_channel* channel) {
     co_await channel->send_all();
-    covey::event never;
-    co_await never.wait();
+    co_await covey::event().wait();
 }
 
 covey::task<void> keep_beating(lasting_channel* channel) {

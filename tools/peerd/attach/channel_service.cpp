@@ -237,8 +237,7 @@ covey::task<void> close_after(covey::task<void> work, lasting_channel* channel) 
         failure = e.what();
     }
     channel->close(std::move(failure));
-    covey::event never;
-    co_await never.wait();
+    co_await covey::event().wait();
 }
 
 /// Returns when the client has closed its connection, or has not come back in time.

@@ -7,8 +7,6 @@
 #include <covey/impl/launcher_proxy.hpp>
 #include <covey/task/timeout.hpp>
 
-#include <array>
-#include <cstring>
 #include <sstream>
 
 #include <sys/signalfd.h>

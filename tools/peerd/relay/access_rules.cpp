@@ -196,27 +196,20 @@ std::string with_other_token(std::string_view head, std::string_view from, std::
         if (at != text.npos) text.replace(at, from.size(), to);
         return at != text.npos;
     };
-    field_cursor field(head);
-    std::string out = concat({field.line, crlf});
-    while (field.next()) {
+    std::string out(head);
+    edit_fields(out, [&](const field_cursor& field) -> std::optional<std::string> {
+        if (!carries_credentials(field.name)) return std::nullopt;
         std::string value(field.exact_value()), credentials = basic_credentials(field.value);
-        if (carries_credentials(field.name) && !replace_in(value) && replace_in(credentials)) value = basic_header(credentials);
-        append_field(out, field.name, value);
-    }
-    return out.append(crlf);
+        if (replace_in(value)) return value;
+        return replace_in(credentials) ? std::optional(basic_header(credentials)) : std::nullopt;
+    });
+    return out;
 }
 
 void remove_token(std::string& head, std::string_view token) {
-    field_cursor field(head);
-    std::string out = concat({field.line, crlf});
     const std::string_view target = target_of(head);
-    out.replace(out.find(' ') + 1, target.size(), without_token_parameters(target, token));
-    while (field.next()) {
-        const std::optional<std::string> rest = value_without_token(field, token);
-        if (!rest) out.append(field.line).append(crlf);
-        if (rest && !rest->empty()) append_field(out, field.name, *rest);
-    }
-    head = std::move(out.append(crlf));
+    head.replace(head.find(' ') + 1, target.size(), without_token_parameters(target, token));
+    edit_fields(head, [token](const field_cursor& field) { return value_without_token(field, token); });
 }
 
 }  // namespace relaying

@@ -50,8 +50,7 @@ login_cookie login_cookie_of(std::string_view app, const std::string& token) {
     if (HMAC(EVP_sha256(), token.data(), static_cast<int>(token.size()), reinterpret_cast<const unsigned char*>(purpose.data()),
              purpose.size(), digest.data(), nullptr) == nullptr)
         throw std::runtime_error("OpenSSL cannot compute a login cookie");
-    std::string text;
-    for (const unsigned char each : digest) text += covey::util::to_hex(each, 2);
+    const std::string text = covey::util::to_hex(std::as_bytes(std::span(digest)));
     return {concat({login_cookie_stem, text.substr(0, 8)}), text.substr(8)};
 }
 
@@ -137,21 +136,15 @@ std::string logout_response(std::string_view head, std::string_view app, const a
 
 void remove_logins(std::string& head) {
     if (head.find(login_cookie_stem) == head.npos) return;
-    field_cursor field(head);
-    std::string out = concat({field.line, crlf});
-    while (field.next()) {
-        if (!field.is_any_of({"cookie"})) {
-            out.append(field.line).append(crlf);
-            continue;
-        }
+    edit_fields(head, [](const field_cursor& field) -> std::optional<std::string> {
+        if (!field.is_any_of({"cookie"})) return std::nullopt;
         std::string kept;
         for (std::string_view cookies = field.value; !cookies.empty();) {
             const std::string_view pair = trimmed(take_until(cookies, ';'));
             if (!pair.starts_with(login_cookie_stem)) kept.append(kept.empty() ? "" : "; ").append(pair);
         }
-        if (!kept.empty()) append_field(out, field.name, kept);
-    }
-    head = out.append(crlf);
+        return kept;
+    });
 }
 
 std::string preflight_response(std::string_view head, const access_rules& rules) {
@@ -207,7 +200,8 @@ login_scope::login_scope(std::string_view head, const access_rules& rules, bool 
 void login_scope::edit_response(std::string& head, const access_rules& rules) const {
     // That policy gives the page's forms "Origin: null". The new one tells other origins just as little.
     if (!m_has_fetch_site && header_value(head, "referrer-policy", ",").ends_with("no-referrer")) {
-        remove_fields(head, [](const field_cursor& field) { return field.is_any_of({"referrer-policy"}); });
+        edit_fields(head,
+                    [](const field_cursor& field) { return field.is_any_of({"referrer-policy"}) ? std::optional("") : std::nullopt; });
         insert_fields(head, "Referrer-Policy: same-origin\r\n");
     }
     // The fields of a 304 would replace the program's in the browser's cache.

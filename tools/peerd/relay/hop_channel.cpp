@@ -22,7 +22,7 @@ hop_channel::hop_channel(activity& owner, descriptor socket, hop_keys keys, role
 }
 
 hop_channel::~hop_channel() {
-    if (!m_is_opened || m_has_sent_end || is_aborted()) return;
+    if (!m_facts || m_has_sent_end || is_aborted()) return;
     try {
         end_output();
     } catch (const std::exception&) {
@@ -85,7 +85,6 @@ void hop_channel::on_frame(hop_frame kind, std::string_view payload) {
         case hop_frame::end: end_input(); break;
         case hop_frame::open: m_wanted_replica = payload; break;
         case hop_frame::opened:
-            m_is_opened = true;
             if (!payload.empty()) m_facts = {std::string(payload.substr(1)), static_cast<program_protocol>(payload[0])};
             break;
         case hop_frame::cut: fail(); break;

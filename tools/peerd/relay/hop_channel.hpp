@@ -52,7 +52,7 @@ public:
     /// Returns the payloads of the `session` frames that have arrived since the last call.
     std::vector<std::string> take_sessions() noexcept { return std::exchange(m_sessions, {}); }
 
-    bool is_established() override { return m_is_opened; }
+    bool is_established() override { return m_facts.has_value(); }
     bool is_withdrawn() const noexcept override { return m_is_withdrawn; }
     const replica_facts* facts() const noexcept override { return m_facts ? &*m_facts : nullptr; }
     void send(std::string_view bytes) override;
@@ -69,10 +69,9 @@ private:
     covey::byte_buffer m_outgoing;
     std::string m_wanted_replica;
     std::vector<std::string> m_sessions;
-    std::optional<replica_facts> m_facts;
+    std::optional<replica_facts> m_facts;  // once it is opened
     std::size_t m_handshake_bytes = 0;
     std::uint16_t m_replica_port = 0;
-    bool m_is_opened = false;
     bool m_is_withdrawn = false;
     bool m_has_heartbeat = false;
     bool m_has_sent_end = false;

@@ -80,12 +80,14 @@ inline void append_field(std::string& head, std::string_view name, std::string_v
 /// Adds whole lines to the head with which `message` begins.
 inline void insert_fields(std::string& message, std::string_view lines) { message.insert(message.find("\r\n\r\n") + crlf.size(), lines); }
 
-/// Removes the fields of a head for which the predicate holds.
-void remove_fields(std::string& head, std::predicate<const field_cursor&> auto is_removed) {
+/// Changes the fields of a head. `edit` returns nothing for one that stays as it is, and otherwise its new value. An empty one removes it.
+void edit_fields(std::string& head, std::invocable<const field_cursor&> auto edit) {
     field_cursor field(head);
     std::string out = concat({field.line, crlf});
     while (field.next()) {
-        if (!is_removed(field)) out.append(field.line).append(crlf);
+        const std::optional<std::string> value = edit(field);
+        if (!value) out.append(field.line).append(crlf);
+        if (value && !value->empty()) append_field(out, field.name, *value);
     }
     head = std::move(out.append(crlf));
 }

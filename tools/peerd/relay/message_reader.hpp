@@ -38,10 +38,8 @@ public:
     /// Also bounds a chunk's header and the trailers.
     static constexpr std::size_t max_head_bytes = std::size_t{64} << 10;
 
-    /// These return null if peerd was built without the parser. @{
     static std::unique_ptr<message_reader> for_request();
     static std::unique_ptr<message_reader> for_response(bool answers_head);
-    /// @}
     virtual ~message_reader() = default;
 
     /// Returns the length of the head, or 0 if it is incomplete or has a fault.

@@ -4,8 +4,6 @@
 #include <peerd/relay/response_checks.hpp>
 #include <peerd/relay/shared_port.hpp>
 
-#include <stdexcept>
-
 namespace peerd {
 
 struct relaying::engine {
@@ -24,8 +22,7 @@ using relay_lock = relaying::reactor::lock;
 
 void remove_app_metrics(const std::string& app) {
     relaying::forget_response_warnings(app);
-    relaying::token_metrics::remove(app);
-    relaying::request_metrics::remove(app);
+    relaying::remove_metrics_of(app);
 }
 
 void check_route_key(const std::string& key) { static_cast<void>(relaying::route_key(key)); }

@@ -72,7 +72,6 @@ bool route_key_has_sessions(const std::string& key);
 struct replica_load {
     std::string id;
     std::size_t in_flight = 0;
-    std::uint64_t requests = 0;
     bool is_ejected = false;  ///< it cannot be reached, or was withdrawn
 };
 
@@ -82,10 +81,9 @@ struct port_load {
     std::size_t waiting = 0;
     std::uint64_t requests = 0;
     std::uint64_t retries = 0;
-    std::uint64_t failures = 0;            ///< requests that the relay answered with 502 or 503, or had to cut off
-    double request_seconds = 0;            ///< integral of in_flight + waiting; its slope is the mean concurrency
-    std::chrono::milliseconds idle_for{};  ///< since the last request ended, or else since `listen`; 0 while there is one
-    std::vector<replica_load> replicas;    ///< including removed ones that still have requests
+    std::uint64_t failures = 0;          ///< requests that the relay answered with 502 or 503, or had to cut off
+    double request_seconds = 0;          ///< integral of in_flight + waiting; its slope is the mean concurrency
+    std::vector<replica_load> replicas;  ///< including removed ones that still have requests
 };
 
 /// An app's part of a listening port. Thread-safe, and no call waits for I/O. Destroying it resets the requests in progress.

@@ -31,8 +31,9 @@ request_metrics::request_metrics(const std::string& app)
     requests_with(200);  // so that an app without requests has a rate
 }
 
-void request_metrics::remove(const std::string& app) {
-    covey::metrics::remove(latency_series, {{"app", app}});
+void remove_metrics_of(const std::string& app) {
+    for (const std::string_view name : {latency_series, tokens_series, first_token_series, token_rate_series})
+        covey::metrics::remove(name, {{"app", app}});
     for (int status = 0; status <= max_http_status; ++status)
         covey::metrics::remove(status <= max_grpc_status ? calls_series : requests_series, status_labels(app, status));
 }
@@ -58,10 +59,6 @@ token_metrics::token_metrics(const std::string& app)
       first_token_seconds(first_token_series, "Time from a request's arrival to the first token of its stream.", {{"app", app}}),
       tokens_per_second(token_rate_series, "Rate of each stream after its first token.", {{"app", app}},
                         {1, 2, 5, 10, 20, 30, 50, 75, 100, 150, 200, 500, 1000}) {}
-
-void token_metrics::remove(const std::string& app) {
-    for (const std::string_view name : {tokens_series, first_token_series, token_rate_series}) covey::metrics::remove(name, {{"app", app}});
-}
 
 token_meter::~token_meter() {
     if (m_last > m_first)

@@ -11,13 +11,15 @@
 
 namespace peerd::relaying {
 
+/// Stops exporting all series of the app.
+void remove_metrics_of(const std::string& app);
+
 class request_metrics {
 public:
     /// The status of a request whose client has left before the response.
     static constexpr int abandoned = 499;
 
     explicit request_metrics(const std::string& app);
-    static void remove(const std::string& app);
 
     void count(int status);
     void count_grpc(int status);
@@ -34,7 +36,6 @@ private:
 /// The series of one app.
 struct token_metrics {
     explicit token_metrics(const std::string& app);
-    static void remove(const std::string& app);
 
     covey::metrics::counter tokens;
     covey::metrics::histogram first_token_seconds;

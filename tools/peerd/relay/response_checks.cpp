@@ -16,19 +16,12 @@ struct response_findings {
     bool may_ignore_prefix = false;
 };
 
-struct response_findings_table {
-    std::mutex mutex;  // guards the rest
-    std::map<std::string, response_findings> by_app;
-};
-
-response_findings_table& all_response_findings() {
-    static response_findings_table table;
-    return table;
-}
+std::mutex findings_mutex;  // guards the next
+std::map<std::string, response_findings> findings_by_app;
 
 void note_finding(std::string_view app, bool response_findings::* finding) {
-    const std::lock_guard lock(all_response_findings().mutex);
-    all_response_findings().by_app[std::string(app)].*finding = true;
+    const std::lock_guard lock(findings_mutex);
+    findings_by_app[std::string(app)].*finding = true;
 }
 
 std::pair<std::string_view, std::string_view> name_and_port(std::string_view authority) {
@@ -37,11 +30,11 @@ std::pair<std::string_view, std::string_view> name_and_port(std::string_view aut
     return {authority.substr(0, colon), authority.substr(colon + 1)};
 }
 
-/// Returns an empty string if the URL stays.
-std::string corrected_url(std::string_view url, const answered_request& request) {
+/// Returns nothing if the URL stays.
+std::optional<std::string> corrected_url(std::string_view url, const answered_request& request) {
     const bool is_clear = url.starts_with("http://");
     const std::string host = header_value(request.head, "host", ",");
-    if (host.empty() || !(is_clear || url.starts_with("https://") || url.starts_with("//"))) return {};
+    if (host.empty() || !(is_clear || url.starts_with("https://") || url.starts_with("//"))) return std::nullopt;
     url.remove_prefix(url.find("//") + 2);
     const std::string_view authority = url.substr(0, url.find_first_of("/?#")), path = url.substr(authority.size());
     const auto [name, port] = name_and_port(authority);
@@ -58,7 +51,7 @@ std::string corrected_url(std::string_view url, const answered_request& request)
     }
     const bool has_doubtful_port = port != own_port && (port.empty() || request.replica_port == 0);
     if (is_own_name && is_clear && (loses_tls || has_doubtful_port)) note_finding(request.app, &response_findings::leaves_gateway);
-    return {};
+    return std::nullopt;
 }
 
 /// Returns the part of a Set-Cookie value that is its path. The last attribute counts (RFC 6265, section 5.3).
@@ -75,21 +68,15 @@ std::string_view path_of_cookie(std::string_view cookie) {
 }  // namespace
 
 void confine_cookies(std::string& head, std::string_view prefix, bool is_stripped) {
-    field_cursor field(head);
-    std::string out = concat({field.line, crlf});
-    while (field.next()) {
+    edit_fields(head, [&](const field_cursor& field) -> std::optional<std::string> {
         // Browsers refuse a cookie of that kind with another path than "/".
         const bool may_move = field.is_any_of({"set-cookie"}) && !field.value.starts_with("__Host-") && prefix.find(';') == prefix.npos;
         const std::string_view path = may_move ? path_of_cookie(field.value) : std::string_view();
         const bool is_wider = is_stripped ? path == "/" : has_prefix(prefix, path.substr(0, path.find_last_not_of('/') + 1));
-        if (!path.starts_with('/') || has_prefix(path, prefix) || !(is_wider || is_stripped)) {
-            out.append(field.line).append(crlf);
-            continue;
-        }
+        if (!path.starts_with('/') || has_prefix(path, prefix) || !(is_wider || is_stripped)) return std::nullopt;
         const auto at = static_cast<std::size_t>(path.data() - field.value.data());
-        append_field(out, field.name, concat({field.value.substr(0, at), prefix, field.value.substr(at + (is_wider ? path.size() : 0))}));
-    }
-    head = std::move(out.append(crlf));
+        return concat({field.value.substr(0, at), prefix, field.value.substr(at + (is_wider ? path.size() : 0))});
+    });
 }
 
 void check_redirection(std::string_view app, std::string_view target, std::string_view prefix, bool repeats_prefix) {
@@ -103,24 +90,16 @@ std::string checked_response_head(std::string_view head, const answered_request&
     // A replica is kept for the calls that were spawned through these paths.
     if (target_of(head) == "202" && !target_of(request.head).starts_with("/covey/"))
         note_finding(request.app, &response_findings::has_accepted_work);
-    field_cursor field(head);
-    std::string out = concat({field.line, crlf});
-    while (field.next()) {
-        const std::string url = field.is_any_of({"location"}) ? corrected_url(field.value, request) : std::string();
-        if (url.empty()) {
-            out.append(field.line).append(crlf);
-        } else {
-            append_field(out, field.name, url);
-        }
-    }
-    out += crlf;
+    std::string out(head);
+    edit_fields(
+        out, [&](const field_cursor& field) { return field.is_any_of({"location"}) ? corrected_url(field.value, request) : std::nullopt; });
     return out;
 }
 
 std::vector<std::string> response_warnings(const std::string& app, bool scales_down) {
-    const std::lock_guard lock(all_response_findings().mutex);
-    const auto entry = all_response_findings().by_app.find(app);
-    if (entry == all_response_findings().by_app.end()) return {};
+    const std::lock_guard lock(findings_mutex);
+    const auto entry = findings_by_app.find(app);
+    if (entry == findings_by_app.end()) return {};
     std::vector<std::string> all;
     if (scales_down && entry->second.has_accepted_work) {
         all.emplace_back(
@@ -141,8 +120,8 @@ std::vector<std::string> response_warnings(const std::string& app, bool scales_d
 }
 
 void forget_response_warnings(const std::string& app) {
-    const std::lock_guard lock(all_response_findings().mutex);
-    all_response_findings().by_app.erase(app);
+    const std::lock_guard lock(findings_mutex);
+    findings_by_app.erase(app);
 }
 
 }  // namespace peerd::relaying

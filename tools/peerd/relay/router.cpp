@@ -116,18 +116,15 @@ void router::shut_down() noexcept {
 }
 
 port_load router::load() {
-    if (!m_owners.empty()) integrate_load();
+    integrate_load();
     port_load result{.in_flight = m_owners.size() - m_queue.size(),
                      .waiting = m_queue.size(),
                      .requests = m_total_requests,
                      .retries = m_counts.retries,
                      .failures = m_counts.failures,
                      .request_seconds = m_request_seconds,
-                     .idle_for = std::chrono::duration_cast<std::chrono::milliseconds>(loop().now() - m_last_change),
                      .replicas = {}};
-    const auto add = [&](const upstream& each) {
-        result.replicas.push_back({each.id(), each.in_flight(), each.total_requests(), !each.is_usable()});
-    };
+    const auto add = [&](const upstream& each) { result.replicas.push_back({each.id(), each.in_flight(), !each.is_usable()}); };
     for (const listed_replica& each : m_listed) add(*each.replica);
     for (const upstream* each : m_removed) add(*each);
     return result;

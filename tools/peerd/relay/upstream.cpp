@@ -60,7 +60,6 @@ void upstream::eject() noexcept {
 
 upstream::request_entry upstream::add_request(activity& owner) {
     if (m_keys && !m_heartbeats) wake();
-    ++m_total_requests;
     return m_requests.insert(m_requests.end(), &owner);
 }
 

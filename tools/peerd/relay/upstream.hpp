@@ -40,7 +40,6 @@ public:
     request_entry add_request(activity& owner);
     void remove_request(request_entry entry) noexcept { m_requests.erase(entry); }
     std::size_t in_flight() const noexcept { return m_requests.size(); }
-    std::uint64_t total_requests() const noexcept { return m_total_requests; }
     std::size_t connections() const noexcept override { return m_requests.size() + m_idle.size() + m_sessions.size(); }
 
     std::unique_ptr<channel> connect(activity& owner);
@@ -96,7 +95,6 @@ private:
     std::string m_id;
     activity& m_observer;
     std::list<activity*> m_requests;
-    std::uint64_t m_total_requests = 0;
     std::vector<idle_connection> m_idle;  // the oldest first
     std::size_t m_new_connections = 0;
     clock::time_point m_last_progress;  // of those

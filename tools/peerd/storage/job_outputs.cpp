@@ -11,7 +11,6 @@
 #include <peerd/storage/written_files.hpp>
 
 #include <covey/sched/blocking.hpp>
-#include <covey/util/backoff.hpp>
 
 #include <algorithm>
 
@@ -185,9 +184,6 @@ covey::task<std::string> job_volumes::outputs::finish() {
 }
 
 covey::task<std::string> job_volumes::outputs::keep_files() {
-    constexpr covey::util::backoff pauses{250ms, 8s};
-    // It waits about a minute for a daemon, which may be restarting. S3 has retries of its own.
-    constexpr unsigned max_retries_for_daemon = 12, max_retries_for_storage = 2;
     const std::function<void()> find = [this] { find_files(); };
     co_await covey::blocking(find);
     const std::string name = output_volume_of(m_spec.id);
@@ -205,12 +201,11 @@ covey::task<std::string> job_volumes::outputs::keep_files() {
             co_return std::string();
         } catch (const std::exception& e) {
             failure = "cannot commit the volume " + without_owner(name) + ": " + words_of(e);
-            if (dynamic_cast<const covey::storage::storage_error*>(&e) != nullptr) max_retries = max_retries_for_storage;
-            if (dynamic_cast<const covey::error*>(&e) != nullptr) max_retries = max_retries_for_daemon;
+            max_retries = retries_of_last_commit(e);
         }
         m_owner.close_output_volumes();
         if (retry >= max_retries || m_owner.m_host.is_closing()) break;
-        co_await covey::schedule_after(pauses.at(retry));
+        co_await covey::schedule_after(commit_pauses.at(retry));
     }
     const std::function<void()> keep = [&] {
         const auto fill = [this](const std::string& to) { m_written.value().keep_in(to, m_batch != nullptr); };

@@ -7,7 +7,6 @@
 #include <peerd/jobs/job_ranks.hpp>
 #include <peerd/jobs/task_set.hpp>
 #include <peerd/storage/journals.hpp>
-#include <peerd/storage/volume_catalog.hpp>
 #include <peerd/storage/volume_changes.hpp>
 #include <peerd/storage/volume_share.hpp>
 

@@ -37,6 +37,16 @@ void audit_storage(const caller& who, remote_storage::operation what, const stor
     if (key.is_volume && what == remove && key.rest == "/" + std::string(stored::deleting_key)) audit(who, "volume remove", key.name);
 }
 
+std::vector<std::string> folders_of(covey::storage::backend& storage, const std::string& prefix) {
+    std::set<std::string> folders;
+    for (const std::string& key : storage.list(prefix)) {
+        const std::size_t end = key.rfind('/');
+        if (end != key.npos && end > prefix.size() && covey::storage::detail::key_fault(key) == nullptr)
+            folders.insert(key.substr(prefix.size(), end - prefix.size()));
+    }
+    return {folders.begin(), folders.end()};
+}
+
 }  // namespace
 
 remote_storage::reply apply_to_storage(covey::storage::backend& storage, remote_storage::operation what, const std::string& key,
@@ -106,16 +116,6 @@ std::string own_storage::recorded_id() {
 void own_storage::set_recorded_id(std::string id) {
     const std::lock_guard lock(m_mutex);
     m_recorded_id = std::move(id);
-}
-
-std::vector<std::string> folders_of(covey::storage::backend& storage, const std::string& prefix) {
-    std::set<std::string> folders;
-    for (const std::string& key : storage.list(prefix)) {
-        const std::size_t end = key.rfind('/');
-        if (end != key.npos && end > prefix.size() && covey::storage::detail::key_fault(key) == nullptr)
-            folders.insert(key.substr(prefix.size(), end - prefix.size()));
-    }
-    return {folders.begin(), folders.end()};
 }
 
 covey::peer_id peer_of_daemon(const std::vector<covey::member>& members, daemon_id daemon) {

@@ -52,7 +52,7 @@ public:
     std::vector<std::string> list(const std::string& prefix) override;
     void remove(const std::string& key) override;
     std::string location() const override { return m_name + ":"; }
-    /// As `folders_of`, without sending all keys.
+    /// Returns the sorted folders that directly hold a key with this prefix, without the prefix. It does not send all keys.
     std::vector<std::string> folders(const std::string& prefix);
 
     /// Both are sent in calls.
@@ -79,8 +79,6 @@ remote_storage::reply apply_to_storage(covey::storage::backend& storage, remote_
 covey::task<remote_storage::reply> use_storage(covey::context& ctx, remote_storage::operation what, std::string key,
                                                covey::storage::bytes value);
 
-/// Returns the sorted folders that directly hold a key with this prefix, without the prefix. Blocks.
-std::vector<std::string> folders_of(covey::storage::backend& storage, const std::string& prefix);
 /// Returns the member with that state directory, or null.
 covey::peer_id peer_of_daemon(const std::vector<covey::member>& members, daemon_id daemon);
 

@@ -13,6 +13,11 @@
 
 namespace peerd {
 
+/// As control_volumes, for daemons.
+covey::task<volume_answer> order_app_volumes(covey::context& ctx, volume_order order) {
+    return for_daemon<job_volumes>(ctx).control(std::move(order));
+}
+
 namespace {
 
 bool is_subject_of(const volume_order& order, const std::string& job) {
@@ -165,10 +170,6 @@ covey::task<volume_answer> job_volumes::control(volume_order order) {
         for (data_loss& loss : each->losses_within(order.max_age_ms)) answer.losses.push_back(std::move(loss));
     }
     co_return answer;
-}
-
-covey::task<volume_answer> order_app_volumes(covey::context& ctx, volume_order order) {
-    return for_daemon<job_volumes>(ctx).control(std::move(order));
 }
 
 covey::task<volume_answer> control_volumes(covey::context& ctx, volume_order order) {

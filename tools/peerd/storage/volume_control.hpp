@@ -37,8 +37,6 @@ struct volume_answer {
 /// A remote function that needs the deploy role, or is limited to a user's own jobs and apps.
 /// It returns when the action is complete.
 covey::task<volume_answer> control_volumes(covey::context& ctx, volume_order order);
-/// The same for daemons.
-covey::task<volume_answer> order_app_volumes(covey::context& ctx, volume_order order);
 
 /// Of one start on one daemon. Sent in calls.
 struct volume_state {

@@ -65,10 +65,7 @@ covey::task<bool> job_volumes::recover_start(left_start* start, bool is_last_try
     ended->last_state.failure = ended->failure;
     ended->done_at = steady_ms();
     ended->is_done.set();
-    {
-        const std::lock_guard lock(m_mutex);
-        m_results.push_back(ended);
-    }
+    add_result(ended);
     co_return true;
 }
 

@@ -4,7 +4,6 @@
 #include <peerd/common/failure.hpp>
 #include <peerd/common/idle_ticks.hpp>
 #include <peerd/common/observer.hpp>
-#include <peerd/jobs/volume_mounts.hpp>
 #include <peerd/records/record_changes.hpp>
 #include <peerd/storage/job_volumes.hpp>
 #include <peerd/storage/volume_catalog.hpp>

@@ -8,7 +8,6 @@
 #include <covey/durable/error.hpp>
 #include <covey/sched/blocking.hpp>
 #include <covey/task/schedule.hpp>
-#include <covey/util/backoff.hpp>
 
 #include <algorithm>
 #include <filesystem>
@@ -177,9 +176,6 @@ const volumes::file_entry* mounted_volume::base_of(const std::string& path) cons
 
 covey::task<std::string> mounted_volume::commit(commit_options how) {
     const steps which = how.which;
-    constexpr covey::util::backoff pauses{std::chrono::milliseconds(250), std::chrono::seconds(8)};
-    // The last commit waits about a minute for a daemon, which may be restarting. S3 has retries of its own.
-    constexpr unsigned max_retries_for_daemon = 12, max_retries_for_storage = 2;
     if (!m_tracker) co_return std::string();
     for (unsigned retry = 0;; ++retry) {
         std::string failure;
@@ -193,8 +189,7 @@ covey::task<std::string> mounted_volume::commit(commit_options how) {
             failure = "cannot commit the volume " + m_how.name + ": " + words_of(e);
             is_full = is_storage_full(e);
             m_is_refused = dynamic_cast<const covey::durable::fenced*>(&e) != nullptr;
-            if (dynamic_cast<const covey::storage::storage_error*>(&e) != nullptr) max_retries = max_retries_for_storage;
-            if (dynamic_cast<const covey::error*>(&e) != nullptr) max_retries = max_retries_for_daemon;
+            max_retries = retries_of_last_commit(e);
         }
         bool has_freed_space = false;
         if (is_full || (failure.empty() && !how.is_still && which >= steps::publish && is_storage_short()))
@@ -202,7 +197,7 @@ covey::task<std::string> mounted_volume::commit(commit_options how) {
         if (failure.empty()) co_return failure;
         if (has_freed_space && retry == 0) continue;
         if (!how.is_patient || m_is_refused || retry >= max_retries) co_return failure;
-        co_await covey::schedule_after(pauses.at(retry));
+        co_await covey::schedule_after(commit_pauses.at(retry));
     }
 }
 

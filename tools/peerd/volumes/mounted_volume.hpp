@@ -8,6 +8,7 @@
 #include <peerd/volumes/volume_mount.hpp>
 
 #include <covey/durable/detail/volume_prune.hpp>
+#include <covey/util/backoff.hpp>
 
 #include <optional>
 
@@ -17,6 +18,13 @@ class folder_update;
 
 /// Replaces the target of a link at `path` in a folder, if it leads into that through one of the folder's temporary paths.
 void make_link_relative(volumes::file_entry& entry, const std::string& path, const std::vector<std::string>& temporary_paths);
+
+inline constexpr covey::util::backoff commit_pauses{std::chrono::milliseconds(250), std::chrono::seconds(8)};
+/// It waits about a minute for a daemon, which may be restarting. S3 has retries of its own.
+inline unsigned retries_of_last_commit(const std::exception& failure) {
+    if (dynamic_cast<const covey::error*>(&failure) != nullptr) return 12;
+    return dynamic_cast<const covey::storage::storage_error*>(&failure) != nullptr ? 2 : 0;
+}
 
 /// Not thread-safe.
 class mounted_volume {

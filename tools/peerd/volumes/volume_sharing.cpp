@@ -1,7 +1,6 @@
 #include <peerd/volumes/volume_sharing.hpp>
 
 #include <peerd/hosting/host_faults.hpp>
-#include <peerd/volumes/shared_mounts.hpp>
 
 #include <covey/sched/blocking.hpp>
 
