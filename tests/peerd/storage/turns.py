@@ -11,7 +11,7 @@ from harness import PEERD, Process, peerd, run_case, until
 from shared_cluster import Cluster
 from storage.disk import PYTHON, start_unprivileged
 from storage.handover import OPENER
-from storage.manage import fetch, gate, listing, put, s3_servers, shell, start, use_s3, write_tree
+from storage.manage import fetch, gate, listing, log_of, put, s3_servers, shell, start, use_s3, write_tree
 from storage.state import MIGRATION, SERVER, ask, deploy, rows, said
 
 MIGRATE = f"'{PYTHON}' migration.py"
@@ -216,6 +216,11 @@ def unreadable():
     until(lambda: "ready" in peerd("logs", "neighbour"))
     shell("echo 2 > v/beside; chmod 200 v/beside", "--volume", "v=v")
     assert fetch("v")["beside"] == b"2\n"
+    # What no volume can hold fails the job, and the rest is committed.
+    too_deep = "import os\nos.chdir('w')\nopen('f', 'w').close()\nfor _ in range(17):\n    os.mkdir('d' * 250)\n    os.chdir('d' * 250)"
+    peerd("submit", "--id", "deep", "--volume", "w=w", PYTHON, "-c", too_deep, code=1)
+    assert "longer than 4000 bytes; write it elsewhere" in log_of("deep")
+    assert fetch("w") == {"f": b""}
 
 
 def returning_daemon():

@@ -247,6 +247,8 @@ covey::task<std::string> host_folders::finish(writer done) {
             const descriptor top = volumes::open_below(where.top, where.path, O_PATH | O_DIRECTORY);
             if (failure.empty() && (!top || (each.is_joined && !is_same_file(each.top.get(), top.get()))))
                 failure = "the folder of the volume " + folder.how.name + " was removed or replaced; change only the files in it";
+            if (failure.empty() && !files.loss().empty())
+                failure = "the volume " + folder.how.name + " lacks a file, because " + files.loss() + "; write it elsewhere, or remove it";
             if (failure.empty() || folder.committed_at > ended_at || !is_abandoned(folder)) continue;
             if (!std::exchange(folder.is_kept, true)) {
                 refuse(folder, failure);

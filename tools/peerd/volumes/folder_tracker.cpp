@@ -3,6 +3,7 @@
 #include <peerd/common/disk_space.hpp>
 
 #include <covey/util/assert.hpp>
+#include <covey/util/text.hpp>
 
 #include <algorithm>
 #include <csignal>
@@ -392,6 +393,9 @@ folder_tracker::changes folder_tracker::final_changes() {
     if (!listed.is_whole) throw covey::storage::storage_error("its folder is still being written");
     found.local = volumes::find_changes(listed, m_known, volumes::path_of_descriptor(found.folder.get()));
     found.notes = notes_on(listed);
+    for (const auto& [path, why] : listed.left_out) {
+        if (!why.ends_with("device")) found.loss = covey::util::printable(path, 200) + " is not committed: " + why;
+    }
     add_top(describe_open_folder(found.folder.get()), found);
     return found;
 }

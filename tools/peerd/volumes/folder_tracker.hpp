@@ -27,6 +27,7 @@ public:
         volumes::local_changes local;              ///< the empty path is the folder itself
         covey::util::descriptor folder;            ///< through which sources may be read
         std::map<std::string, std::string> notes;  ///< what is not committed, and why
+        std::string loss;                          ///< of `final_changes`: not empty if that is true of a file with data
     };
 
     struct look_options {

@@ -247,6 +247,7 @@ void mounted_volume::prepare(staged_changes& next) {
         changes.emplace_hint(changes.end(), stored, std::move(change));
     }
     for (const auto& [path, why] : next.found.notes) note(path, why);
+    m_loss = next.found.loss;
     next.upload.emplace(
         m_store, std::move(changes), [this](const std::string& path) { return m_doubted.contains(path) ? nullptr : base_of(path); },
         m_storing);

@@ -88,6 +88,8 @@ public:
     covey::task<std::string> commit(commit_options how);
     /// Returns true once a commit has met a conflict or a fence, so that none can follow.
     bool is_refused() const noexcept { return m_is_refused; }
+    /// Returns what the commit of a still folder has had to leave out, or an empty text.
+    const std::string& loss() const noexcept { return m_loss; }
     /// Returns true if the store's version takes no commit to that path from this folder.
     bool is_fenced(const std::string& path) const;
     /// Returns the changes of the commits so far, by their paths in the volume.
@@ -169,6 +171,7 @@ private:
     std::uint64_t m_next_growth_check = std::uint64_t{256} << 20;
     bool m_is_refused = false;
     std::set<std::string> m_noted;
+    std::string m_loss;
     std::unique_ptr<staged_changes> m_staged;
     std::set<std::uint64_t> m_intermediate;  // the versions that it has committed while the job ran
     std::uint64_t m_stored_at_drop = 0;      // m_storing's count when those were last dropped
