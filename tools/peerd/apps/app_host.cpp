@@ -2,12 +2,18 @@
 
 #include <peerd/apps/app_changes.hpp>
 #include <peerd/apps/app_service.hpp>
-#include <peerd/apps/user_apps.hpp>
-#include <peerd/apps/volume_fit.hpp>
+#include <peerd/apps/gateway_credentials.hpp>
+#include <peerd/apps/replica_host.hpp>
 #include <peerd/common/audit_log.hpp>
+#include <peerd/common/callers.hpp>
 #include <peerd/common/failure.hpp>
 #include <peerd/common/observer.hpp>
+#include <peerd/jobs/job_agent.hpp>
+#include <peerd/jobs/job_placement.hpp>
 #include <peerd/jobs/job_service.hpp>
+#include <peerd/jobs/shares.hpp>
+#include <peerd/jobs/user_jobs.hpp>
+#include <peerd/jobs/volume_mounts.hpp>
 
 #include <covey/call/expose.hpp>
 #include <covey/call/remote.hpp>
@@ -31,6 +37,19 @@ std::string reserve_app_port(covey::context& ctx, const std::string& name, const
     return for_daemon<app_service>(ctx).reserve_port(name, listen);
 }
 /// @}
+
+/// A remote function for daemons. Returns how many processes of the job this one could run if it were idle, up to `limit`.
+std::uint32_t count_idle_places(covey::context& ctx, const job_spec& spec, std::uint32_t limit) {
+    const host_report own = for_daemon<job_agent>(ctx).runner.report();
+    return own.is_closing ? 0 : count_places({&own, own.capacity, own.gpus, 0}, spec, limit);
+}
+
+/// A remote function for daemons. Throws unless this one could be a gateway of the version.
+covey::task<void> check_app_gateway(covey::context& ctx, app_version version, bool is_exposed) {
+    app_service& apps = for_daemon<app_service>(ctx);
+    check_gateway_settings(decode_settings(version.options.extras).gateway);
+    co_await apps.check_credentials(version, is_exposed);
+}
 
 namespace {
 
@@ -105,6 +124,91 @@ covey::task<void> check_shared_ports(record_store& records, const std::string& n
     }
 }
 
+/// A local replica would have all GPUs of its daemon, and escape its owner's quota.
+/// Gives a user's request stored names, and leaves only its options. Throws std::runtime_error for another owner's app.
+void adopt_request(const caller& who, app_request& request) {
+    request.name = who.own(request.name);
+    if (!who.is_user || !request.version) return;
+    auto& [build, options] = *request.version;
+    job_settings given = decode_settings(options.extras);
+    given.secrets = build.secrets;
+    given = adopt_settings(who, std::move(given));
+    if (given.ranks || given.max_peers || given.array.tasks || given.array.total || given.array.batch || !given.after.empty() ||
+        !given.outputs.empty())
+        throw_failure(failure_code::bad_argument, "an app takes none of the options that only jobs have");
+    for (std::optional<std::string>* const source : {&given.gateway.tls_cert, &given.gateway.tls_key}) {
+        if (*source && (*source)->starts_with(secret_source))
+            *source = std::string(secret_source) + who.stored((*source)->substr(secret_source.size()));
+    }
+    build.secrets = std::exchange(given.secrets, {});
+    build.by = who.name;
+    options.extras = encode_settings(given);
+    request.version->keep_scheduled();
+}
+
+/// The reverse, for a version's secrets and volumes.
+void show_version(const caller& who, app_version& version) {
+    if (!who.is_user) return;
+    job_settings settings = decode_settings(version.options.extras);
+    for (std::string& each : version.build.secrets) each = who.shown(each);
+    for (auto& each : settings.volumes) each.second = who.shown(each.second);
+    for (std::optional<std::string>* const source : {&settings.gateway.tls_cert, &settings.gateway.tls_key}) {
+        if (*source && (*source)->starts_with(secret_source))
+            *source = std::string(secret_source) + who.shown((*source)->substr(secret_source.size()));
+    }
+    version.options.extras = encode_settings(settings);
+}
+
+/// Throws std::runtime_error if the app is a user's, and would get what that user may not have.
+covey::task<void> check_app_of_user(record_store& records, std::string name, const app_definition& app) {
+    constexpr std::uint16_t first_open_port = 1024;
+    constexpr std::size_t max_apps_of_user = 32;
+    const std::string user = owner_in(name);
+    if (user.empty()) co_return;
+    job_spec replica = replica_spec(std::string(app_job_prefix) + name + ":0", app, 0);
+    for (const auto* const source : {&replica.settings.gateway.tls_cert, &replica.settings.gateway.tls_key}) {
+        if (*source && !(*source)->starts_with(secret_source))
+            throw_failure(failure_code::auth_failed, "not allowed: a user's certificate cannot be a file of the gateway",
+                          "store it as a secret, and write secret:NAME");
+    }
+    for (const gateway_address& each : app.gateways) {
+        if (const std::uint16_t port = covey::endpoint::parse(each.listen).port; port != 0 && port < first_open_port)
+            throw_failure(failure_code::auth_failed, "not allowed: ports below 1024 are for the apps of administrators");
+    }
+    for (std::string& each : gateway_secrets(app.versions.at(0))) replica.settings.secrets.push_back(std::move(each));
+    co_await require_shares(records, replica);
+    const record_map own = co_await records.list(std::string(apps_prefix) + with_owner(user, ""));
+    if (own.size() >= max_apps_of_user && !own.contains(std::string(apps_prefix) + name))
+        throw_failure(failure_code::overloaded, user + " has 32 apps already", "remove some");
+}
+
+/// Refuses an app whose replicas need one daemon for their volumes, and fit on none.
+/// Throws failure_code::conflict if the daemons together could run more of its replicas than any one of them.
+covey::task<void> check_volume_fit(record_store& records, const std::string& name, const app_definition& app) {
+    const job_spec spec = replica_spec(std::string(app_job_prefix) + name + ":0", app, 0);
+    const std::uint32_t replicas = app.versions.at(0).options.max, wanted = replicas * spec.peers;
+    if (wanted == 1 || !attaches_volumes(spec.settings)) co_return;
+    const std::vector<covey::member> daemons = records.daemons();
+    std::uint32_t best = 0, all = 0;
+    for (const covey::member& each : daemons) {
+        if (each.state() != covey::member_state::alive) continue;
+        const covey::call_options there = covey::on(each.id(), {.deadline = std::chrono::seconds(5)});
+        std::uint32_t places = 0;
+        try {
+            places = co_await covey::remote(there, count_idle_places, spec, wanted);
+        } catch (const std::exception&) {
+            co_return;  // it may have the room
+        }
+        best = std::max(best, places);
+        all += places;
+    }
+    if (best >= wanted || all / spec.peers <= best / spec.peers) co_return;
+    throw_failure(failure_code::conflict,
+                  "the replicas of an app with a writable volume run on one daemon, and none has room for more than " +
+                      std::to_string(best / spec.peers) + " of its " + std::to_string(replicas),
+                  "add :ro to the volume's path if they only read, or :shared if each writes its own files, or lower --max");
+}
+
 covey::task<void> check_definition(record_store& records, const std::string& name, const app_definition& app) {
     co_await check_app_of_user(records, name, app);
     co_await check_gateways(records, app);
@@ -128,8 +232,7 @@ covey::task<void> open_new_ports(record_store& records, const std::string& name,
         const covey::member daemon = member_of_gateway(records, each);
         each.machine = daemon.name();
         try {
-            std::string bound = co_await covey::remote(covey::on(daemon.id(), {.deadline = 30s}), reserve_app_port, name, each.listen);
-            each.listen = std::move(bound);
+            each.listen = co_await covey::remote(covey::on(daemon.id(), {.deadline = 30s}), reserve_app_port, name, each.listen);
         } catch (const std::exception&) {
             throw_report(failure_on(each.machine));
         }
@@ -155,8 +258,7 @@ covey::task<void> record_rollout(record_store& records, const std::string& name,
     const app_base base = base_of(entry);
     for (int i = 0; i < max_attempts; ++i) {
         entry.rollout = rollout;
-        const bool is_written = co_await write_app(records, name, entry);
-        if (is_written) co_return;
+        if (co_await write_app(records, name, entry)) co_return;
         entry = co_await read_app(records, name);
         if ((entry.rollout && entry.rollout->id == rollout.id) || stored_form(entry.current) == stored_form(rollout.app)) co_return;
         require_base(entry, base);
@@ -188,8 +290,7 @@ covey::task<std::string> wait_for_rollout(record_store& records, const std::stri
 covey::task<void> wait_for_other_builds(const app_service& apps, const std::string& name, std::uint64_t build, replica_state state) {
     const auto is_left = [&](const replica_status& each) { return each.build != build && each.state < state; };
     for (const std::chrono::milliseconds give_up = steady_ms() + 15s; steady_ms() < give_up;) {
-        const std::vector<replica_status> replicas = apps.details(name).replicas;
-        if (std::none_of(replicas.begin(), replicas.end(), is_left)) co_return;
+        if (std::ranges::none_of(apps.details(name).replicas, is_left)) co_return;
         co_await covey::schedule_after(20ms);
     }
 }
@@ -253,8 +354,7 @@ void add_contents(app_snapshot& snapshot, program_store& programs) {
 
 covey::task<void> check_new_token(record_store& records, const std::string& secret, const std::string& value) {
     if (std::ranges::none_of(tokens_in(value), is_weak_token)) co_return;
-    const std::string prefix(apps_prefix);
-    const record_map stored = co_await records.list(prefix);
+    const record_map stored = co_await records.list(std::string(apps_prefix));
     for (const auto& [name, entry] : decode_catalog(stored)) {
         if (entry.current && entry.current->versions[0].secret_of_token() == secret &&
             std::ranges::any_of(entry.current->gateways, &gateway_address::is_exposed))
@@ -269,12 +369,6 @@ covey::task<void> refresh_daemons(record_store& records) {
         if (each.state() == covey::member_state::alive) calls.spawn(refresh_daemon(each.id()));
     }
     co_await calls.join();
-}
-
-covey::task<void> check_app_gateway(covey::context& ctx, app_version version, bool is_exposed) {
-    app_service& apps = for_daemon<app_service>(ctx);
-    check_gateway_settings(decode_settings(version.options.extras).gateway);
-    co_await apps.check_credentials(version, is_exposed);
 }
 
 covey::task<void> check_app_request(covey::context& ctx, app_request request) {
@@ -306,8 +400,7 @@ covey::task<app_definition> roll_app(covey::context& ctx, app_request request) {
         throw_failure(failure_code::conflict, "this rollback changes nothing, because both builds have the same program and files",
                       "add --with-settings for the previous settings, or deploy an earlier program");
     co_await check_definition(records, name, rollout.app);
-    const std::vector<std::string> hashes = files_of(rollout.app.versions[0].build);
-    co_await files.replicate(hashes);
+    co_await files.replicate(files_of(rollout.app.versions[0].build));
     co_await open_new_ports(records, name, entry, rollout.app);
     co_await check_shared_ports(records, name, rollout.app);  // copying the files may have taken long
     const std::string action = request.version ? "app deploy" : "app rollback";
@@ -343,8 +436,7 @@ covey::task<app_definition> scale_app(covey::context& ctx, std::string name, app
             co_return std::move(rollout.app);
         }
         entry.current = rollout.app;
-        const bool is_written = co_await write_app(records, name, entry);
-        if (!is_written) continue;
+        if (!co_await write_app(records, name, entry)) continue;
         co_await refresh_daemons(records);
         co_return std::move(rollout.app);
     }
@@ -401,21 +493,15 @@ covey::task<app_snapshot> tell_app_version(covey::context& ctx, std::string name
     if (!entry.current && entry.next() == nullptr) co_return snapshot;
     const app_definition& latest = entry.next() != nullptr ? *entry.next() : entry.current.value();  // a gateway may enforce its token
     app_version& version = snapshot.version.emplace(with_gateway_gpus(files.records(), latest));
-    const std::vector<std::string> bundle(1, version.build.program);
-    if (decode_settings(version.options.extras).replica.is_migrated) co_await files.fetch(bundle);
-    const auto read = [&] { add_contents(snapshot, files.store()); };
-    co_await covey::blocking(read);
+    if (decode_settings(version.options.extras).replica.is_migrated) co_await files.fetch({version.build.program});
+    co_await covey::blocking([&] { add_contents(snapshot, files.store()); });
     show_version(who, version);
     co_return snapshot;
 }
 
 std::vector<std::string> tell_app_warnings(covey::context& ctx, const std::string& name) {
     const std::string stored = require_submitter(ctx).own(name);
-    app_service& apps = state_service<app_service>();
-    std::set<std::string> all = apps.replicas().warnings(stored);
-    for (const std::string& each : apps.response_warnings(stored)) all.insert(each);
-    if (apps.lacks_token(stored)) all.insert(missing_token_warning);
-    return {all.begin(), all.end()};
+    return state_service<app_service>().warnings(stored);
 }
 
 }  // namespace peerd
@@ -431,3 +517,4 @@ template struct covey::expose<peerd::list_app_definitions>;
 template struct covey::expose<peerd::tell_app_details>;
 template struct covey::expose<peerd::tell_app_version>;
 template struct covey::expose<peerd::tell_app_warnings>;
+template struct covey::expose<peerd::count_idle_places>;

@@ -2,13 +2,15 @@
 
 #include <peerd/common/failure.hpp>
 
+#include <cctz/time_zone.h>
+
 #include <algorithm>
 #include <charconv>
 #include <chrono>
 #include <ctime>
+#include <iterator>
 #include <limits>
 #include <sstream>
-#include <stdexcept>
 #include <vector>
 
 namespace peerd {
@@ -84,8 +86,7 @@ std::vector<std::string> split_cron_fields(std::string text) {
     }
     if (text.starts_with('@')) reject_cron(text + " is not supported; use @hourly, @daily, @weekly, @monthly, @yearly or five fields");
     std::istringstream words(text);
-    std::vector<std::string> fields;
-    for (std::string each; words >> each;) fields.push_back(each);
+    std::vector<std::string> fields{std::istream_iterator<std::string>(words), {}};
     if (fields.size() != 5) reject_cron("it needs five fields, as in \"30 2 * * *\"");
     return fields;
 }
@@ -190,6 +191,32 @@ std::string scheduled_job_id(const std::string& schedule, std::int64_t firing) {
     gmtime_r(&time, &parts);
     char text[64];
     return schedule + std::string(text, std::strftime(text, sizeof text, "-%Y%m%dT%H%MZ", &parts));
+}
+
+struct time_zone::rules {
+    cctz::time_zone zone;
+};
+
+time_zone::time_zone(const std::string& name) {
+    // cctz would also open paths, and "localtime", which differs between daemons.
+    const bool is_name = !name.empty() && name.size() <= 64 && name[0] >= 'A' && name[0] <= 'Z' &&
+                         name.find_first_not_of("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789/_+-") == std::string::npos;
+    cctz::time_zone zone;
+    if (!is_name || !cctz::load_time_zone(name, &zone))
+        throw_failure(failure_code::bad_argument, "unknown time zone \"" + name + "\"",
+                      "use a name such as Europe/Berlin, and install tzdata");
+    m_rules = std::make_shared<rules>(rules{zone});
+}
+
+std::int64_t time_zone::to_local(std::int64_t utc) const {
+    return utc + m_rules->zone.lookup(cctz::time_point<cctz::seconds>(cctz::seconds(utc))).offset;
+}
+
+time_zone::occurrences time_zone::to_utc(std::int64_t local) const {
+    const cctz::time_zone::civil_lookup found = m_rules->zone.lookup(cctz::civil_second(1970, 1, 1, 0, 0, 0) + local);
+    const std::int64_t change = found.trans.time_since_epoch().count();
+    if (found.kind == cctz::time_zone::civil_lookup::SKIPPED) return {change, change, true};
+    return {found.pre.time_since_epoch().count(), found.post.time_since_epoch().count(), false};
 }
 
 }  // namespace peerd

@@ -3,19 +3,23 @@
 
 #include <peerd/apps/app_records.hpp>
 #include <peerd/attach/abandoned_jobs.hpp>
-#include <peerd/attach/job_ports.hpp>
 #include <peerd/attach/lasting_channel.hpp>
 #include <peerd/common/audit_log.hpp>
 #include <peerd/common/failure.hpp>
+#include <peerd/hosting/job_host.hpp>
+#include <peerd/hosting/listeners.hpp>
 #include <peerd/jobs/job_agent.hpp>
 #include <peerd/jobs/job_client.hpp>
 #include <peerd/jobs/job_service.hpp>
 
 #include <covey/call/expose.hpp>
+#include <covey/core/endpoint.hpp>
 #include <covey/sched/blocking.hpp>
 #include <covey/task/schedule.hpp>
 #include <covey/task/shield.hpp>
 #include <covey/task/when_any.hpp>
+
+#include <algorithm>
 
 namespace peerd {
 
@@ -71,6 +75,55 @@ public:
     covey::task<void> write(channel_item /*item*/) override { co_return; }
 };
 
+/// Returns the listeners among which the kernel chooses for a connection to that address.
+std::vector<std::string> listeners_for(const covey::endpoint& to, const std::vector<tcp_listener>& all) {
+    std::map<int, std::vector<std::string>> by_rank;
+    for (const tcp_listener& each : all) {
+        if (each.address == to) {
+            by_rank[0].push_back(each.link);
+        } else if (each.address.is_unspecified() && (to.is_v4() || !each.address.is_v4())) {
+            by_rank[each.address.is_v4() ? 1 : 2].push_back(each.link);
+        }
+    }
+    return by_rank.empty() ? std::vector<std::string>() : by_rank.begin()->second;
+}
+
+/// Tells a job's listening sockets from those of others, because all jobs of a machine share its ports.
+/// Returns those of the addresses, which have one port, that lead to a process of the job. If none does, it returns those that lead to no
+/// other job, and may set `warning`. Throws std::runtime_error if only another job listens. Blocks.
+std::vector<covey::endpoint> addresses_of_job(const job_host& host, const std::string& job, std::vector<covey::endpoint> addresses,
+                                              std::string& warning) {
+    const std::string port = "port " + std::to_string(addresses.at(0).port);
+    std::vector<tcp_listener> listeners = read_tcp_listeners();
+    std::erase_if(listeners, [&addresses](const tcp_listener& each) { return each.address.port != addresses[0].port; });
+    std::erase_if(addresses, [&listeners](const covey::endpoint& each) { return listeners_for(each, listeners).empty(); });
+    if (addresses.empty()) throw std::runtime_error("nothing listens on " + port + " there");
+    const auto sockets_of = [&](bool is_that_job) {
+        std::vector<pid_t> leaders;
+        for (const std::shared_ptr<hosted_job>& each : host.jobs()) {
+            if ((each->id() == job) == is_that_job) std::ranges::copy(each->roots().leaders, std::back_inserter(leaders));
+        }
+        return sockets_of_groups(leaders);
+    };
+    const auto count_among = [&listeners](const covey::endpoint& to, const std::set<std::string>& sockets) {
+        const std::vector<std::string> links = listeners_for(to, listeners);
+        return std::pair(std::ranges::count_if(links, [&sockets](const std::string& each) { return sockets.contains(each); }),
+                         std::ssize(links));
+    };
+    const std::set<std::string> own = sockets_of(true);
+    std::vector<covey::endpoint> certain;
+    for (const covey::endpoint& each : addresses) {
+        if (const auto [count, all] = count_among(each, own); count == all) certain.push_back(each);
+    }
+    if (!certain.empty()) return certain;
+    const std::set<std::string> others = sockets_of(false);
+    std::erase_if(addresses, [&](const covey::endpoint& each) { return count_among(each, others).first != 0; });
+    if (addresses.empty())
+        throw_failure(failure_code::conflict, "another job has " + port + " there", "this job's log may say which one it has taken");
+    warning = "the daemon cannot confirm that what listens on " + port + " belongs to this job";
+    return addresses;
+}
+
 covey::task<std::shared_ptr<channel_end>> connect_to_any(std::vector<covey::endpoint> addresses) {
     for (const covey::endpoint& each : addresses) {
         descriptor socket = co_await connect_to(each);
@@ -111,11 +164,9 @@ struct channel_opening {
             if (request.kind != type::port) throw std::runtime_error("unknown kind of channel");
             for (const std::string& each : {std::string("127.0.0.1"), std::string("[::1]"), process->plan->own_host()})
                 addresses.push_back(covey::endpoint::parse(each + ":" + std::to_string(request.number)));
-            const auto choose = [&] { addresses = addresses_of_job(host, request.job, addresses, note); };
-            co_await covey::blocking(choose);
+            co_await covey::blocking([&] { addresses = addresses_of_job(host, request.job, addresses, note); });
         }
-        covey::task<std::shared_ptr<channel_end>> connecting = connect_to_any(std::move(addresses));
-        co_return co_await std::move(connecting);
+        co_return co_await connect_to_any(std::move(addresses));
     }
 
     std::optional<running_process> find_process() const {
@@ -186,8 +237,7 @@ covey::task<void> close_after(covey::task<void> work, lasting_channel* channel) 
         failure = e.what();
     }
     channel->close(std::move(failure));
-    covey::event never;
-    co_await never.wait();
+    co_await covey::event().wait();
 }
 
 /// Returns when the client has closed its connection, or has not come back in time.
@@ -214,11 +264,9 @@ covey::task<void> keep_lasting_channel(std::shared_ptr<channel_table> table, cha
     std::optional<log_hold_table::entry> log_held;
     if (request.kind == channel_request::type::input && request.tunnel != 0)
         log_held.emplace(state_service<job_agent>().runner.log_holds(), request.job, request.tunnel);
-    covey::task<void> sending = close_after(channel->send_all(), channel.get()),
-                      delivering = close_after(channel->deliver_all(), channel.get());
-    covey::task<void> watching = await_end_of_client(channel.get(), request, timeout);
     try {
-        co_await covey::when_any(std::move(sending), std::move(delivering), std::move(watching));
+        co_await covey::when_any(close_after(channel->send_all(), channel.get()), close_after(channel->deliver_all(), channel.get()),
+                                 await_end_of_client(channel.get(), request, timeout));
     } catch (const covey::stopped&) {
         // The daemon closes.
     }
@@ -227,8 +275,7 @@ covey::task<void> keep_lasting_channel(std::shared_ptr<channel_table> table, cha
         table->lasting.erase(key);
     }
     if (request.kind != channel_request::type::hold || state_service<job_host>().is_closing()) co_return;
-    covey::task<void> stopping = stop_abandoned_job(&state_service<job_service>(), request.job, request.number);
-    co_await std::move(stopping);
+    co_await stop_abandoned_job(&state_service<job_service>(), request.job, request.number);
 }
 
 }  // namespace
@@ -247,11 +294,7 @@ covey::stream<channel_item> open_channel(covey::context& ctx, channel_request re
     const listed_channel listed(std::move(table), ctx.caller(), end);
     first = {channel_item::type::opened, listed.number(), std::move(opening.note)};
     co_yield covey::moved(first);
-    for (;;) {
-        std::optional<channel_item> next = co_await end->read();
-        if (!next) co_return;
-        co_yield covey::moved(*next);
-    }
+    while (std::optional<channel_item> next = co_await end->read()) co_yield covey::moved(*next);
 }
 
 covey::stream<channel_item> open_lasting_channel(covey::context& ctx, channel_request request, std::uint64_t key, std::uint32_t timeout_s) {
@@ -285,22 +328,14 @@ covey::stream<channel_item> open_lasting_channel(covey::context& ctx, channel_re
     first.kind = channel_item::type::opened;
     first.number = listed.number();
     co_yield covey::moved(first);
-    for (;;) {
-        std::optional<channel_item> next = co_await connection->read();
-        if (!next) co_return;
-        co_yield covey::moved(*next);
-    }
+    while (std::optional<channel_item> next = co_await connection->read()) co_yield covey::moved(*next);
 }
 
 covey::task<void> write_channel(covey::context& ctx, std::uint64_t channel, covey::stream<channel_item> items) {
     require_submitter_or_daemon(ctx);
     const std::shared_ptr<channel_end> end = peer_services().get<channel_table>()->find({ctx.caller(), channel});
-    while (end) {
-        std::optional<channel_item> next = co_await items.next();
-        if (!next) co_return;
-        covey::task<void> writing = end->write(std::move(*next));
-        co_await std::move(writing);
-    }
+    if (!end) co_return;
+    while (std::optional<channel_item> next = co_await items.next()) co_await end->write(std::move(*next));
 }
 
 }  // namespace peerd

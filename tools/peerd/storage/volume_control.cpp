@@ -13,6 +13,11 @@
 
 namespace peerd {
 
+/// As control_volumes, for daemons.
+covey::task<volume_answer> order_app_volumes(covey::context& ctx, volume_order order) {
+    return for_daemon<job_volumes>(ctx).control(std::move(order));
+}
+
 namespace {
 
 bool is_subject_of(const volume_order& order, const std::string& job) {
@@ -104,8 +109,7 @@ covey::task<void> job_volumes::share::catch_up_with_apps() {
     }
     if (names.empty()) co_return;
     record_store& records = m_owner.m_jobs.records();
-    const std::string prefix = active_jobs_prefix + std::string(app_job_prefix);
-    const record_map replicas = co_await records.list(prefix);
+    const record_map replicas = co_await records.list(active_jobs_prefix + std::string(app_job_prefix));
     std::map<std::pair<daemon_id, std::string>, std::string> writers;  // one of those volumes for each daemon and app
     for (const job_record& replica : decode_jobs(replicas)) {
         for (const volume_mount& each : mounts_of(replica.spec)) {
@@ -166,10 +170,6 @@ covey::task<volume_answer> job_volumes::control(volume_order order) {
         for (data_loss& loss : each->losses_within(order.max_age_ms)) answer.losses.push_back(std::move(loss));
     }
     co_return answer;
-}
-
-covey::task<volume_answer> order_app_volumes(covey::context& ctx, volume_order order) {
-    return for_daemon<job_volumes>(ctx).control(std::move(order));
 }
 
 covey::task<volume_answer> control_volumes(covey::context& ctx, volume_order order) {

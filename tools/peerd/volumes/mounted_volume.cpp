@@ -8,7 +8,6 @@
 #include <covey/durable/error.hpp>
 #include <covey/sched/blocking.hpp>
 #include <covey/task/schedule.hpp>
-#include <covey/util/backoff.hpp>
 
 #include <algorithm>
 #include <filesystem>
@@ -116,9 +115,8 @@ covey::task<void> mounted_volume::copy_to(std::string folder, tree_cache* cache)
     const std::function<void()> count = [&] { claim = cache->claim("a copy of the volume " + m_how.name, folder, m_tree->bytes); };
     co_await covey::blocking(count);
     const volumes::local_copy nearby{m_tree->folder, &m_tree->files, volumes::local_copy::use::copy};
-    const volumes::download_options options{&nearby, true};
     const covey::util::descriptor target = volumes::open_folder(folder);
-    co_await volumes::download_files(&m_store, &files, target.get(), options, &m_copying);
+    co_await volumes::download_files(&m_store, &files, target.get(), {&nearby, true}, &m_copying);
     if (m_how.is_read_only()) chmod(folder.c_str(), 0500);
 }
 
@@ -178,9 +176,6 @@ const volumes::file_entry* mounted_volume::base_of(const std::string& path) cons
 
 covey::task<std::string> mounted_volume::commit(commit_options how) {
     const steps which = how.which;
-    constexpr covey::util::backoff pauses{std::chrono::milliseconds(250), std::chrono::seconds(8)};
-    // The last commit waits about a minute for a daemon, which may be restarting. S3 has retries of its own.
-    constexpr unsigned max_retries_for_daemon = 12, max_retries_for_storage = 2;
     if (!m_tracker) co_return std::string();
     for (unsigned retry = 0;; ++retry) {
         std::string failure;
@@ -194,8 +189,7 @@ covey::task<std::string> mounted_volume::commit(commit_options how) {
             failure = "cannot commit the volume " + m_how.name + ": " + words_of(e);
             is_full = is_storage_full(e);
             m_is_refused = dynamic_cast<const covey::durable::fenced*>(&e) != nullptr;
-            if (dynamic_cast<const covey::storage::storage_error*>(&e) != nullptr) max_retries = max_retries_for_storage;
-            if (dynamic_cast<const covey::error*>(&e) != nullptr) max_retries = max_retries_for_daemon;
+            max_retries = retries_of_last_commit(e);
         }
         bool has_freed_space = false;
         if (is_full || (failure.empty() && !how.is_still && which >= steps::publish && is_storage_short()))
@@ -203,7 +197,7 @@ covey::task<std::string> mounted_volume::commit(commit_options how) {
         if (failure.empty()) co_return failure;
         if (has_freed_space && retry == 0) continue;
         if (!how.is_patient || m_is_refused || retry >= max_retries) co_return failure;
-        co_await covey::schedule_after(pauses.at(retry));
+        co_await covey::schedule_after(commit_pauses.at(retry));
     }
 }
 
@@ -253,6 +247,7 @@ void mounted_volume::prepare(staged_changes& next) {
         changes.emplace_hint(changes.end(), stored, std::move(change));
     }
     for (const auto& [path, why] : next.found.notes) note(path, why);
+    m_loss = next.found.loss;
     next.upload.emplace(
         m_store, std::move(changes), [this](const std::string& path) { return m_doubted.contains(path) ? nullptr : base_of(path); },
         m_storing);

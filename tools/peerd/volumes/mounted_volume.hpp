@@ -3,19 +3,28 @@
 
 #include <peerd/hosting/job_roots.hpp>
 #include <peerd/volumes/folder_tracker.hpp>
-#include <peerd/volumes/folder_update.hpp>
 #include <peerd/volumes/mount_record.hpp>
 #include <peerd/volumes/tree_cache.hpp>
 #include <peerd/volumes/volume_mount.hpp>
 
 #include <covey/durable/detail/volume_prune.hpp>
+#include <covey/util/backoff.hpp>
 
 #include <optional>
 
 namespace peerd {
 
+class folder_update;
+
 /// Replaces the target of a link at `path` in a folder, if it leads into that through one of the folder's temporary paths.
 void make_link_relative(volumes::file_entry& entry, const std::string& path, const std::vector<std::string>& temporary_paths);
+
+inline constexpr covey::util::backoff commit_pauses{std::chrono::milliseconds(250), std::chrono::seconds(8)};
+/// It waits about a minute for a daemon, which may be restarting. S3 has retries of its own.
+inline unsigned retries_of_last_commit(const std::exception& failure) {
+    if (dynamic_cast<const covey::error*>(&failure) != nullptr) return 12;
+    return dynamic_cast<const covey::storage::storage_error*>(&failure) != nullptr ? 2 : 0;
+}
 
 /// Not thread-safe.
 class mounted_volume {
@@ -79,6 +88,8 @@ public:
     covey::task<std::string> commit(commit_options how);
     /// Returns true once a commit has met a conflict or a fence, so that none can follow.
     bool is_refused() const noexcept { return m_is_refused; }
+    /// Returns what the commit of a still folder has had to leave out, or an empty text.
+    const std::string& loss() const noexcept { return m_loss; }
     /// Returns true if the store's version takes no commit to that path from this folder.
     bool is_fenced(const std::string& path) const;
     /// Returns the changes of the commits so far, by their paths in the volume.
@@ -160,6 +171,7 @@ private:
     std::uint64_t m_next_growth_check = std::uint64_t{256} << 20;
     bool m_is_refused = false;
     std::set<std::string> m_noted;
+    std::string m_loss;
     std::unique_ptr<staged_changes> m_staged;
     std::set<std::uint64_t> m_intermediate;  // the versions that it has committed while the job ran
     std::uint64_t m_stored_at_drop = 0;      // m_storing's count when those were last dropped
