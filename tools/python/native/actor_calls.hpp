@@ -77,7 +77,7 @@ covey::task<void> end_lost_actor(covey::actor<instance> lost);
 /// Sends a method once, with its inputs set. `place` may be null; it is passed as soon as later calls cannot overtake this one.
 covey::task<outcome> deliver_method(call* self, covey::actor<instance> to, submission* what, bool is_concurrent, position* place);
 
-/// The coroutines of the operations of `session`. @{
+/// The coroutines of the operations that a session starts. @{
 covey::task<result> send_spawn(call* self, std::shared_ptr<mailbox> news, submission what, covey::actor_options options, actor_plan plan);
 covey::task<result> send_find(std::string name);
 covey::task<result> send_method(call* self, position place, submission what, bool is_concurrent);

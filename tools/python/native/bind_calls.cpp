@@ -81,6 +81,13 @@ void cancel_group(const py_group& self, const py_session& home, std::size_t spar
     for (const call_ptr& each : chosen) home.self->interrupt(each);  // last, so that no other takes the worker
 }
 
+py_call next_item(const py_items& self) {
+    call_ptr made = std::make_shared<call>();
+    made->start_claim().start();
+    if (!self.self->pending.try_send(made)) made->finish(with_status(status::ended));
+    return {owned<call>(std::move(made)), self.home};
+}
+
 }  // namespace
 
 void bind_calls(nb::module_& m) {
@@ -102,8 +109,9 @@ void bind_calls(nb::module_& m) {
         .def("is_running", [](const py_call& self) { return self.self->is_running(); })
         .def("release", [](const py_call& self) { self.self->release(); });
     nb::class_<py_input>(m, "Input")
-        .def("read", [](const py_input& self) { return py_call{owned<call>(self.home->read(*self.self.get())), self.home}; })
-        .def("share", [](const py_input& self) { return actor_handle::of(self.home.get(), self.home->share(*self.self.get())); });
+        .def("read", [](const py_input& self) { return py_call{owned<call>(self.home->run(read_output(*self.self.get()))), self.home}; })
+        .def("share",
+             [](const py_input& self) { return actor_handle::of(self.home.get(), self.home->run(share_future(*self.self.get()))); });
     nb::class_<py_group>(m, "Group")
         .def("cancel", &cancel_group)
         .def("unfinished", [](const py_group& self) { return self.self->unfinished(); })
@@ -118,7 +126,7 @@ void bind_calls(nb::module_& m) {
             },
             "seconds"_a.none());
     nb::class_<py_items>(m, "Items")
-        .def("next", [](const py_items& self) { return py_call{owned<call>(session::next_item(*self.self.get())), self.home}; })
+        .def("next", &next_item)
         .def_prop_ro("whole", [](const py_items& self) { return py_call{owned<call>(self.self->opening), self.home}; })
         .def("close", [](const py_items& self) {
             if (is_forked) return;

@@ -100,9 +100,6 @@ void bind_memory(nb::module_& m) {
         .def_prop_ro("creation", [](const actor_handle& self) {
             return py_call{owned<call>(self.self->link.creation), owned<session>(self.self->home)};
         });
-}
-
-void bind_messages(nb::module_& m) {
     nb::class_<outgoing_array>(m, "Array")
         .def(nb::new_([](std::string type, std::vector<std::uint64_t> shape, nb::handle elements, std::uint64_t offset) {
             outgoing_array made{{std::move(type), std::move(shape), {}, offset, PyObject_CheckBuffer(elements.ptr()) == 0}, nb::none()};

@@ -1,6 +1,8 @@
 // The operations that Python starts on a peer.
 #include <python/native/bindings.hpp>
+#include <python/native/collectives.hpp>
 #include <python/native/ending.hpp>
+#include <python/native/ensembles.hpp>
 
 #include <deque>
 
@@ -89,15 +91,21 @@ py_call submit_method(const py_session& self, const py_options& options, const p
     submission what = submission_of(self, action::call_method, options, &modules, bytes, links);
     what.owner = owner.self.get();
     actor_link& link = link_of(self, actor);
-    return self.wrap(is_pool ? self.self->call_pool(std::move(what), link, is_concurrent)
-                             : self.self->call_method(std::move(what), link, is_concurrent));
+    const call_ptr made = self.self->sign(what);
+    if (is_pool || is_concurrent) link.concurrent.add(made);
+    if (is_pool) return self.wrap(self.self->start(made, send_to_pool(made.get(), link.creation, std::move(what), is_concurrent)));
+    return self.wrap(self.self->start(made, send_method(made.get(), position(link, made), std::move(what), is_concurrent)));
 }
 
 py_items submit_generator(const py_session& self, const py_options& options, const actor_handle* actor, bool is_concurrent,
                           const py_code& modules, nb::handle bytes, nb::handle links) {
     submission what = submission_of(self, actor != nullptr ? action::open_method : action::open, options, &modules, bytes, links);
-    actor_link* const link = actor != nullptr ? &link_of(self, *actor) : nullptr;
-    return {owned<item_requests>(self.self->open_generator(std::move(what), link, is_concurrent)), self.self};
+    auto requests = std::make_shared<item_requests>();
+    requests->opening = self.self->sign(what);
+    std::optional<position> place;
+    if (actor != nullptr) place.emplace(link_of(self, *actor), requests->opening);
+    self.self->start(requests->opening, read_items(request_guard(requests), std::move(place), std::move(what), is_concurrent));
+    return {owned<item_requests>(std::move(requests)), self.self};
 }
 
 actor_handle submit_actor(const py_session& self, const py_options& options, std::string identity, nb::handle description, nb::handle bytes,
@@ -105,7 +113,15 @@ actor_handle submit_actor(const py_session& self, const py_options& options, std
     submission what = submission_of(self, action::create, options, nullptr, bytes, links);
     actor_plan plan{std::move(identity), std::string(options.for_actor.name), std::string(borrowed_bytes(description).text()),
                     options.for_actor.restarts, options.may_share};
-    return actor_handle::of(self.self.get(), self.self->spawn_actor(std::move(what), options.for_actor, std::move(plan)));
+    const call_ptr made = self.self->sign(what);
+    self.self->start(made, send_spawn(made.get(), self.self->news(), std::move(what), options.for_actor, std::move(plan)));
+    return actor_handle::of(self.self.get(), made);
+}
+
+py_call stop_actor(const py_session& self, const actor_handle& actor) {
+    actor_link& link = link_of(self, actor);
+    const call_ptr made = std::make_shared<call>();
+    return self.wrap(self.self->start(made, send_stop(position(link, made), link.concurrent)));
 }
 
 actor_handle submit_pool(const py_session& self, const py_options& options, std::uint32_t min_size, std::uint32_t max_size,
@@ -117,7 +133,14 @@ actor_handle submit_pool(const py_session& self, const py_options& options, std:
     actor_plan plan;
     plan.identity = std::move(identity);
     plan.is_pooled = true;
-    return actor_handle::of(self.self.get(), self.self->spawn_pool(std::move(what), sizes, std::move(plan)));
+    const call_ptr made = self.self->sign(what);
+    self.self->start(made, send_spawn_pool(self.self->news(), std::move(what), sizes, std::move(plan)));
+    return actor_handle::of(self.self.get(), made);
+}
+
+py_call stop_pool(const py_session& self, const actor_handle& pool) {
+    const actor_link& link = link_of(self, pool);
+    return self.run(send_stop_pool(link.creation, link.concurrent));
 }
 
 void interrupt_calls(const py_session& self, const actor_handle& pool) {
@@ -132,17 +155,29 @@ covey::gang_layout layout_of(const std::string& name) {
     return name == "pack" ? pack : name == "spread" ? spread : name == "strict_pack" ? strict_pack : strict_spread;
 }
 
-std::pair<py_call, py_call> reserve_slots(const py_session& self, const py_options& options, std::size_t size, const std::string& layout) {
-    auto [holding, ready] = self.self->reserve(options.for_call, options.needs, size, layout_of(layout));
-    return {self.wrap(std::move(holding)), self.wrap(std::move(ready))};
+/// For an operation that ends with the task or method that starts it.
+py_call run_as_child(const py_session& self, covey::task<result> body) {
+    py_call made = self.run(std::move(body));
+    if (const job_ptr& parent = parent_job()) parent->adopt(made.self.get());
+    return made;
 }
 
+/// Holds slots until the first call is interrupted. The second then has a line with the peer and number of each.
+std::pair<py_call, py_call> reserve_slots(const py_session& self, const py_options& options, std::size_t size, const std::string& layout) {
+    const call_ptr ready = std::make_shared<call>();
+    self.self->news()->add_waiting(options.needs, ready);
+    return {run_as_child(self, hold_slots(ready, options.for_call, size, layout_of(layout))), self.wrap(ready)};
+}
+
+/// Its result has the handle of each rank.
 py_call submit_gang(const py_session& self, const py_options& options, std::size_t size, const std::string& layout, std::string identity,
                     nb::handle bytes, nb::handle links) {
     actor_plan plan;
     plan.identity = std::move(identity);
-    return self.wrap(self.self->spawn_gang(submission_of(self, action::create, options, nullptr, bytes, links), size, layout_of(layout),
-                                           std::move(plan)));
+    submission what = submission_of(self, action::create, options, nullptr, bytes, links);
+    const call_ptr made = self.self->sign(what);
+    self.self->start(made, send_spawn_gang(made.get(), self.self->news(), std::move(what), size, layout_of(layout), std::move(plan)));
+    return self.wrap(made);
 }
 
 /// `numbers` are the kind, the element, the reduction, the root, and whether it belongs to the running call.
@@ -156,14 +191,15 @@ py_call submit_collective(const py_session& self, std::string gang, std::uint32_
     what.size = size;
     if (numbers.at(4) != 0 && parent_job() != nullptr) what.gang_call = parent_job()->what.how.holder;
     if (data != nullptr) what.data = data->self->data;
-    return self.wrap(self.self->run_collective(std::move(what)));
+    return run_as_child(self, take_part(std::move(what)));
 }
 
 py_call submit_to_cpp(const py_session& self, const py_options& options, const py_group& owner, foreign::program which, nb::handle bytes,
                       nb::handle links) {
     submission what = submission_of(self, action::foreign, options, nullptr, bytes, links);
     what.owner = owner.self.get();
-    return self.wrap(self.self->call_cpp(std::move(what), std::move(which)));
+    const call_ptr made = self.self->sign(what);
+    return self.wrap(self.self->start(made, send_to_cpp(what.options, std::move(which), std::move(what.what))));
 }
 
 /// Returns the status, the error code and the bytes of each.
@@ -206,8 +242,8 @@ void bind_session(nb::module_& m) {
         .def_static("start_main", &start_main)
         .def("close", &close_main)
         .def("members", [](const py_session& self) { return self.self->members(); })
-        .def("introduce_workers", [](const py_session& self) { return self.wrap(self.self->run(introduce_workers())); })
-        .def("await_own_join", [](const py_session& self) { return self.wrap(self.self->run(await_own_join())); })
+        .def("introduce_workers", [](const py_session& self) { return self.run(introduce_workers()); })
+        .def("await_own_join", [](const py_session& self) { return self.run(await_own_join()); })
         .def("resources", [](const py_session& self) { return self.self->resources(); })
         .def("make_group", &make_group, "max_running"_a, "is_ordered"_a = false)
         .def("call", &submit_function, "options"_a, "group"_a, "function"_a.none(), "modules"_a, "initializer"_a.none(), "data"_a,
@@ -217,31 +253,27 @@ void bind_session(nb::module_& m) {
         .def("generate", &submit_generator, "options"_a, "actor"_a.none(), "is_concurrent"_a, "modules"_a, "data"_a, "links"_a.none())
         .def("spawn", &submit_actor, "options"_a, "identity"_a, "description"_a, "data"_a, "links"_a.none())
         .def("spawn_pool", &submit_pool, "options"_a, "min_size"_a, "max_size"_a, "concurrency"_a, "identity"_a, "data"_a, "links"_a.none())
-        .def("stop_pool",
-             [](const py_session& self, const actor_handle& pool) { return self.wrap(self.self->stop_pool(link_of(self, pool))); })
+        .def("stop_pool", &stop_pool)
         .def("interrupt_calls", &interrupt_calls)
         .def("spawn_gang", &submit_gang, "options"_a, "size"_a, "layout"_a, "identity"_a, "data"_a, "links"_a.none())
         .def("collective", &submit_collective, "gang"_a, "rank"_a, "signature"_a, "numbers"_a, "size"_a, "data"_a.none())
         .def("reserve", &reserve_slots)
         .def("rescue_results", [](const py_session& self) { return self.wrap(self.self->rescue_results()); })
-        .def("survey_work", [](const py_session& self, bool cancels_idle) { return self.wrap(self.self->run(survey_work(cancels_idle))); })
-        .def("send_to_script",
-             [](const py_session& self, int kind, nb::handle bytes) {
-                 return self.wrap(self.self->run(send_to_script(kind, std::string(borrowed_bytes(bytes).text()))));
-             })
+        .def("survey_work", [](const py_session& self, bool cancels_idle) { return self.run(survey_work(cancels_idle)); })
+        .def("send_to_script", [](const py_session& self, int kind,
+                                  nb::handle bytes) { return self.run(send_to_script(kind, std::string(borrowed_bytes(bytes).text()))); })
         .def("note_sent_files", [](const py_session& self) { self.self->news()->has_sent_files.set(); })
-        .def("wind_down", [](const py_session& self) { return self.wrap(self.self->run(wind_down(self.self->news()))); })
+        .def("wind_down", [](const py_session& self) { return self.run(wind_down(self.self->news())); })
         .def("name", [](const py_session& self) { return self.self->name(); })
         .def("call_cpp", &submit_to_cpp)
         .def("kill", [](const py_session& self, const actor_handle& actor,
                         std::string identity) { return self.wrap(self.self->kill_actor(link_of(self, actor), std::move(identity))); })
-        .def("kill_everywhere", [](const py_session& self,
-                                   std::string identity) { return self.wrap(self.self->run(send_kill_everywhere(std::move(identity)))); })
+        .def("kill_everywhere",
+             [](const py_session& self, std::string identity) { return self.run(send_kill_everywhere(std::move(identity))); })
         .def("take_unseen_failures", &take_unseen_failures)
         .def("take_long_waits", [](const py_session& self) { return self.self->news()->take_long_waits(); })
-        .def("find", [](const py_session& self, std::string name) { return self.wrap(self.self->find_actor(std::move(name))); })
-        .def("stop",
-             [](const py_session& self, const actor_handle& actor) { return self.wrap(self.self->stop_actor(link_of(self, actor))); })
+        .def("find", [](const py_session& self, std::string name) { return self.run(send_find(std::move(name))); })
+        .def("stop", &stop_actor)
         .def("put", &put_parts, "parts"_a, "size"_a, "replicas"_a, "socket"_a = -1)
         .def(
             "publish",

@@ -61,10 +61,10 @@ struct py_session {
     owned<main_peer> peer;
 
     py_call wrap(call_ptr made) const { return {owned<call>(std::move(made)), self}; }
+    py_call run(covey::task<result> body) const { return wrap(self->run(std::move(body))); }
 };
 
 void bind_memory(nb::module_& m);
-void bind_messages(nb::module_& m);
 void bind_calls(nb::module_& m);
 void bind_sandboxes(nb::module_& m);
 void bind_session(nb::module_& m);

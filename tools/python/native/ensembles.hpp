@@ -8,7 +8,7 @@
 
 namespace pycovey {
 
-/// The coroutines of the operations of `session`. @{
+/// The coroutines of the operations that a session starts. @{
 covey::task<result> send_spawn_pool(std::shared_ptr<mailbox> news, submission what, covey::actor_pool_options options, actor_plan plan);
 covey::task<result> send_to_pool(call* self, call_ptr creation, submission what, bool is_concurrent);
 covey::task<result> send_stop_pool(call_ptr creation, weak_calls earlier);

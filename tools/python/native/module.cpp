@@ -81,7 +81,6 @@ NB_MODULE(_native, m) {  // NOLINT(performance-unnecessary-value-param, readabil
     m.def("refuse_if_forked", &refuse_if_forked);
     m.def("available_cpus", [] { return covey::available_cpus(); });
     bind_memory(m);
-    bind_messages(m);
     bind_calls(m);
     bind_session(m);
     bind_sandboxes(m);

@@ -1,5 +1,3 @@
-#include <python/native/ensembles.hpp>
-#include <python/native/foreign.hpp>
 #include <python/native/job.hpp>
 #include <python/native/session.hpp>
 
@@ -213,40 +211,6 @@ call_ptr session::call_function(submission what) {
     return made;
 }
 
-std::shared_ptr<item_requests> session::open_generator(submission what, actor_link* link, bool is_concurrent) {
-    auto requests = std::make_shared<item_requests>();
-    requests->opening = sign(what);
-    std::optional<position> place;
-    if (link != nullptr) place.emplace(*link, requests->opening);
-    start(requests->opening, read_items(request_guard(requests), std::move(place), std::move(what), is_concurrent));
-    return requests;
-}
-
-call_ptr session::next_item(item_requests& from) {
-    call_ptr made = std::make_shared<call>();
-    made->start_claim().start();
-    if (!from.pending.try_send(made)) made->finish(with_status(status::ended));
-    return made;
-}
-
-call_ptr session::spawn_actor(submission what, const covey::actor_options& options, actor_plan plan) {
-    const call_ptr made = sign(what);
-    return start(made, send_spawn(made.get(), m_news, std::move(what), options, std::move(plan)));
-}
-
-call_ptr session::find_actor(std::string name) { return start(std::make_shared<call>(), send_find(std::move(name))); }
-
-call_ptr session::call_method(submission what, actor_link& link, bool is_concurrent) {
-    const call_ptr made = sign(what);
-    if (is_concurrent) link.concurrent.add(made);
-    return start(made, send_method(made.get(), position(link, made), std::move(what), is_concurrent));
-}
-
-call_ptr session::stop_actor(actor_link& link) {
-    const call_ptr made = std::make_shared<call>();
-    return start(made, send_stop(position(link, made), link.concurrent));
-}
-
 call_ptr session::kill_actor(const actor_link& link, std::string identity) {
     for (const std::weak_ptr<call>& each : made_calls().take()) {  // the killer knows why they fail
         const call_ptr alive = each.lock();
@@ -254,75 +218,27 @@ call_ptr session::kill_actor(const actor_link& link, std::string identity) {
     }
     link.creation->dismiss_failure();
     link.creation->running.request_stop();
-    return start(std::make_shared<call>(), send_kill(link.creation, std::move(identity)));
+    return run(send_kill(link.creation, std::move(identity)));
 }
 
 bool session::interrupt(const call_ptr& what) {
     what->dismiss_failure();
     if (what->cancel()) return true;
     if (!what->abort()) return false;
-    if (!what->actor.expired() || what->runs_at.load()) start(std::make_shared<call>(), send_interrupt(what, m_self));
+    if (!what->actor.expired() || what->runs_at.load()) run(send_interrupt(what, m_self));
     return true;
 }
 
-call_ptr session::spawn_pool(submission what, const covey::actor_pool_options& options, actor_plan plan) {
-    const call_ptr made = sign(what);
-    return start(made, send_spawn_pool(m_news, std::move(what), options, std::move(plan)));
-}
+call_ptr session::put(covey::buffer<std::uint8_t> bytes, unsigned replicas) { return run(send_put(std::move(bytes), replicas)); }
 
-call_ptr session::call_pool(submission what, actor_link& link, bool is_concurrent) {
-    const call_ptr made = sign(what);
-    link.concurrent.add(made);
-    return start(made, send_to_pool(made.get(), link.creation, std::move(what), is_concurrent));
-}
+call_ptr session::get(covey::byte_object data, bool may_copy) { return run(send_get(std::move(data), may_copy)); }
 
-call_ptr session::stop_pool(const actor_link& link) {
-    return start(std::make_shared<call>(), send_stop_pool(link.creation, link.concurrent));
-}
-
-call_ptr session::spawn_gang(submission what, std::size_t size, covey::gang_layout layout, actor_plan plan) {
-    const call_ptr made = sign(what);
-    return start(made, send_spawn_gang(made.get(), m_news, std::move(what), size, layout, std::move(plan)));
-}
-
-std::pair<call_ptr, call_ptr> session::reserve(const covey::call_options& each, const std::string& needs, std::size_t size,
-                                               covey::gang_layout layout) {
-    const call_ptr ready = std::make_shared<call>();
-    m_news->add_waiting(needs, ready);
-    const call_ptr holding = start(std::make_shared<call>(), hold_slots(ready, each, size, layout));
-    if (const job_ptr& parent = parent_job()) parent->adopt(holding);
-    return {holding, ready};
-}
-
-call_ptr session::run_collective(collective what) {
-    call_ptr made = start(std::make_shared<call>(), take_part(std::move(what)));
-    if (const job_ptr& parent = parent_job()) parent->adopt(made);
-    return made;
-}
-
-call_ptr session::put(covey::buffer<std::uint8_t> bytes, unsigned replicas) {
-    return start(std::make_shared<call>(), send_put(std::move(bytes), replicas));
-}
-
-call_ptr session::get(covey::byte_object data, bool may_copy) {
-    return start(std::make_shared<call>(), send_get(std::move(data), may_copy));
-}
-
-call_ptr session::read(flow_output output) { return start(std::make_shared<call>(), read_output(std::move(output))); }
-
-call_ptr session::rescue_results() { return start(std::make_shared<call>(), send_rescue(m_news->take_stored())); }
-
-call_ptr session::share(flow_output output) { return start(std::make_shared<call>(), share_future(std::move(output))); }
+call_ptr session::rescue_results() { return run(send_rescue(m_news->take_stored())); }
 
 call_ptr session::follow(covey::actor<shared_future> origin) {
     const call_ptr made = std::make_shared<call>();
     made->id = ++m_signed;
     return start_with(made, [&](const covey::task_context& caller) { return follow_future(caller, *made, std::move(origin)); });
-}
-
-call_ptr session::call_cpp(submission what, foreign::program which) {
-    const call_ptr made = sign(what);
-    return start(made, send_to_cpp(what.options, std::move(which), std::move(what.what)));
 }
 
 payload_ptr session::publish(std::uint64_t key, payload code) {
@@ -343,6 +259,6 @@ payload_ptr session::published(std::uint64_t key) {
     return found != m_code.end() ? found->second.lock() : nullptr;
 }
 
-call_ptr session::fetch_code(covey::peer_id from, std::uint64_t key) { return start(std::make_shared<call>(), send_fetch(from, key)); }
+call_ptr session::fetch_code(covey::peer_id from, std::uint64_t key) { return run(send_fetch(from, key)); }
 
 }  // namespace pycovey

@@ -2,12 +2,9 @@
 #pragma once
 
 #include <python/native/actor_calls.hpp>
-#include <python/native/collectives.hpp>
 #include <python/native/functions.hpp>
 
-#include <covey/actor/pool_options.hpp>
 #include <covey/call/service_host.hpp>
-#include <covey/place/gang_plan.hpp>
 
 #include <unordered_map>
 
@@ -33,62 +30,35 @@ public:
     weak_calls made_calls();
 
     call_ptr call_function(submission what);
-    /// `link` is null for a function.
-    std::shared_ptr<item_requests> open_generator(submission what, actor_link* link, bool is_concurrent);
-    static call_ptr next_item(item_requests& from);
-
-    call_ptr spawn_actor(submission what, const covey::actor_options& options, actor_plan plan);
-    call_ptr find_actor(std::string name);
-    call_ptr call_method(submission what, actor_link& link, bool is_concurrent);
-    call_ptr stop_actor(actor_link& link);
     call_ptr kill_actor(const actor_link& link, std::string identity);
     /// Cancels a call, and stops it if it runs. Returns false if it has finished in another way.
     bool interrupt(const call_ptr& what);
 
-    /// A pool's link has the call that the first returns. @{
-    call_ptr spawn_pool(submission what, const covey::actor_pool_options& options, actor_plan plan);
-    call_ptr call_pool(submission what, actor_link& link, bool is_concurrent);
-    call_ptr stop_pool(const actor_link& link);
-    /// @}
-    /// Its result has the handle of each rank.
-    call_ptr spawn_gang(submission what, std::size_t size, covey::gang_layout layout, actor_plan plan);
-    /// Holds slots until the first call is interrupted. The second then has a line with the peer and number of each. `needs` describes one.
-    std::pair<call_ptr, call_ptr> reserve(const covey::call_options& each, const std::string& needs, std::size_t size,
-                                          covey::gang_layout layout);
-    /// For a rank on this peer.
-    call_ptr run_collective(collective what);
-
     call_ptr put(covey::buffer<std::uint8_t> bytes, unsigned replicas);
     /// The result has the fetched object. With `may_copy`, it has its bytes instead if there is no room for it.
     call_ptr get(covey::byte_object data, bool may_copy);
-    /// Fetches a large result, which is recomputed if it is lost.
-    call_ptr read(flow_output output);
     /// Copies the large results that Python has not read into their calls, so that they outlive the workers.
     call_ptr rescue_results();
-    /// The result of the first has the handle that the second takes, on any peer. @{
-    call_ptr share(flow_output output);
+    /// Takes the handle that share_future has made, on any peer.
     call_ptr follow(covey::actor<shared_future> origin);
-    /// @}
-    /// Without a program, it calls a C++ member of the mesh.
-    call_ptr call_cpp(submission what, foreign::program which);
 
     /// Keeps code available under its key as long as the result lives. Returns the earlier code of that key, if that still lives.
     payload_ptr publish(std::uint64_t key, payload code);
     payload_ptr published(std::uint64_t key);
     call_ptr fetch_code(covey::peer_id from, std::uint64_t key);
 
-    /// For an operation that needs nothing else of the session.
+    /// Returns a new call for the submission, which must then be started.
+    call_ptr sign(submission& what);
+    /// Runs the body, which finishes the call.
+    call_ptr start(call_ptr made, covey::task<result> body);
+    /// The same for an operation without a submission.
     call_ptr run(covey::task<result> body) { return start(std::make_shared<call>(), std::move(body)); }
 
 private:
     class in_flight;
 
-    /// Runs the body, which finishes the call. The first makes it from the caller's context. @{
+    /// As `start`, but makes the body from the caller's context.
     call_ptr start_with(call_ptr made, covey::function_ref<covey::task<result>(const covey::task_context&)> make_body);
-    call_ptr start(call_ptr made, covey::task<result> body);
-    /// @}
-    /// Returns a new call for the submission.
-    call_ptr sign(submission& what);
 
     const covey::peer_id m_self;
     const std::shared_ptr<mailbox> m_news = std::make_shared<mailbox>();
