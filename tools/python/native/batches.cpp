@@ -5,6 +5,12 @@
 
 namespace pycovey {
 
+namespace {
+
+covey::task<void> wait_until_set(covey::event* which) { co_await which->wait(); }
+
+}  // namespace
+
 bool batches::suits(const order& what) const noexcept {
     constexpr std::size_t max_size = 2048;
     return m_limits[index_of(what)].load(std::memory_order_relaxed) != 0 && what.how.time_limit_s == 0 && what.how.threads == 0 &&

@@ -3,6 +3,7 @@
 
 #include <python/native/messages.hpp>
 
+#include <covey/task/async_mutex.hpp>
 #include <covey/task/event.hpp>
 #include <covey/task/future.hpp>
 #include <covey/task/semaphore.hpp>

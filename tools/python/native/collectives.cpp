@@ -1,5 +1,5 @@
 #include <python/native/collectives.hpp>
-#include <python/native/serving.hpp>
+#include <python/native/pool.hpp>
 #include <python/native/submission.hpp>
 
 #include <covey/group/cpu_group.hpp>
@@ -220,8 +220,7 @@ void local_ranks::fail_if_deserted() {
 
 task<void> local_ranks::join_hosts() {
     if (m_count == m_peers.size()) co_return;
-    co_await m_joining.acquire();
-    const at_exit release([this] { m_joining.release(); });
+    const covey::async_mutex::guard turn = co_await m_joining.lock();
     if (std::exchange(m_has_joined, true)) co_return;
     std::vector<covey::peer_id> distinct = m_peers;
     distinct.erase(std::unique(distinct.begin(), distinct.end()), distinct.end());

@@ -85,7 +85,7 @@ private:
     const std::vector<covey::peer_id> m_peers;  // by rank, and sorted
     const std::size_t m_count;
 
-    covey::semaphore m_joining{1};  // guards the next one
+    covey::async_mutex m_joining;  // guards the next one
     bool m_has_joined = false;
 
     std::mutex m_mutex;  // guards the rest

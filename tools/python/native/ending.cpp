@@ -2,12 +2,15 @@
 #include <python/native/instance.hpp>
 #include <python/native/session.hpp>
 
+#include <covey/call/on_every.hpp>
 #include <covey/mesh/view.hpp>
-#include <covey/task/when_all.hpp>
 
 namespace pycovey {
 
 using covey::task;
+
+/// For asking all workers. One that is lost is left out, because the launcher reports that.
+constexpr covey::call_options without_retries{.retries = 0};
 
 /// Of one peer, or of all.
 struct activity {
@@ -60,51 +63,18 @@ task<void> end_interpreters() {
     co_await news->has_sent_files.wait();
 }
 
-namespace {
-
-task<activity> activity_on(covey::peer_id worker, bool cancels_idle) {
-    try {
-        co_return co_await covey::remote(covey::on(worker, {.retries = 0}), covey::control_fn<find_activity>(), cancels_idle);
-    } catch (const covey::error&) {
-        co_return activity();  // the launcher reports the loss of a worker
-    }
-}
-
-task<void> collect_failures_on(covey::peer_id worker, mailbox* news) {
-    try {
-        std::vector<outcome> found = co_await covey::remote(covey::on(worker, {.retries = 0}), covey::control_fn<find_unseen_failures>());
-        for (outcome& each : found) {
-            const auto failure = std::make_shared<result>(std::move(each));
-            failure->is_seen = std::make_shared<std::atomic<bool>>(false);
-            news->add_failure(failure);
-        }
-    } catch (const covey::error&) {
-        // The launcher reports the loss of a worker.
-    }
-}
-
-task<void> end_interpreters_on(covey::peer_id worker) {
-    try {
-        co_await covey::remote(covey::on(worker, {.retries = 0}), covey::control_fn<end_interpreters>());
-    } catch (const covey::error&) {
-        // The launcher reports the loss of a worker.
-    }
-}
-
-}  // namespace
-
 task<result> survey_work(bool cancels_idle) {
     covey::service_host& host = covey::service_host::of(co_await covey::get_context());
     activity all;
     all.add_calls(host.get<session>()->made_calls());  // first, because a call that ends meanwhile may have made others
-    std::vector<task<activity>> asking;
-    for (const covey::peer_id each : worker_peers(host.calls())) asking.push_back(activity_on(each, cancels_idle));
-    const std::vector<activity> answers = co_await covey::when_all(std::move(asking));
-    for (const activity& each : answers) {
-        all.working += each.working;
-        all.idle += each.idle;
-        all.started += each.started;
-        for (const auto& [title, count] : each.unfinished) all.unfinished[title] += count;
+    const std::vector<covey::peer_id> workers = worker_peers(host.calls());
+    const auto answers = co_await covey::try_on_every(without_retries, workers, covey::control_fn<find_activity>(), cancels_idle);
+    for (const covey::peer_result<activity>& each : answers) {
+        if (!each) continue;
+        all.working += each->working;
+        all.idle += each->idle;
+        all.started += each->started;
+        for (const auto& [title, count] : each->unfinished) all.unfinished[title] += count;
     }
     std::string text = std::to_string(all.working) + " " + std::to_string(all.idle) + " " + std::to_string(all.started);
     for (const auto& [title, count] : all.unfinished) text += "\n" + std::to_string(count) + " " + title;
@@ -120,15 +90,17 @@ task<result> send_to_script(int kind, std::string text) {
 
 task<result> wind_down(std::shared_ptr<mailbox> news) {
     const std::vector<covey::peer_id> workers = worker_peers(*co_await own_calls());
-    std::vector<task<void>> collecting;
-    std::vector<task<void>> ending;
-    for (const covey::peer_id each : workers) {
-        collecting.push_back(collect_failures_on(each, news.get()));
-        ending.push_back(end_interpreters_on(each));
+    auto answers = co_await covey::try_on_every(without_retries, workers, covey::control_fn<find_unseen_failures>());
+    for (covey::peer_result<std::vector<outcome>>& found : answers) {
+        if (!found) continue;
+        for (outcome& each : *found) {
+            const auto failure = std::make_shared<result>(std::move(each));
+            failure->is_seen = std::make_shared<std::atomic<bool>>(false);
+            news->add_failure(failure);
+        }
     }
-    co_await covey::when_all(std::move(collecting));
     news->ignore_later_failures();
-    co_await covey::when_all(std::move(ending));
+    co_await covey::try_on_every(without_retries, workers, covey::control_fn<end_interpreters>());
     co_return result();
 }
 

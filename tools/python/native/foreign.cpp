@@ -37,7 +37,7 @@ foreign::message take_message(flat_message& flat, const std::vector<handle>& han
 
 /// A peer service. The objects that a C++ program makes in this process share an interpreter, and run one method at a time.
 struct foreign_objects {
-    covey::semaphore turn{1};  // guards the rest
+    covey::async_mutex turn;  // guards the rest
     interpreter_ptr latest;
     std::map<std::uint64_t, interpreter_ptr> homes;
     job_ptr last;
@@ -47,8 +47,7 @@ covey::task<outcome> run_on_object(order what, foreign::action kind, std::uint64
     const covey::task_context& here = co_await covey::get_context();
     covey::service_host& host = covey::service_host::of(here);
     foreign_objects& all = *host.get<foreign_objects>();
-    co_await all.turn.acquire();
-    const at_exit release([&all] { all.turn.release(); });
+    const covey::async_mutex::guard turn = co_await all.turn.lock();
     if (all.last != nullptr) co_await all.last->ended.wait();  // a method runs to its end when its caller gives up
     if (kind == foreign::action::create) {
         const interpreter_kind plain;

@@ -183,8 +183,7 @@ covey::task<void> resident::stop() {
 
 covey::task<void> resident::restart() {
     constexpr std::chrono::minutes healthy_uptime(1);
-    co_await m_restarting.acquire();
-    const at_exit release([this] { m_restarting.release(); });
+    const covey::async_mutex::guard turn = co_await m_restarting.lock();
     for (;;) {
         std::unique_lock lock(m_mutex);
         const interpreter_ptr process = m_process;

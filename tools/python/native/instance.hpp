@@ -77,7 +77,7 @@ private:
     std::atomic<bool> m_has_started{false};
     job_ptr m_last;  // of the exclusive jobs
 
-    covey::semaphore m_restarting{1};  // guards the next two
+    covey::async_mutex m_restarting;  // guards the next two
     std::uint32_t m_restarts = 0;
     covey::time_point m_constructed_at{};
 

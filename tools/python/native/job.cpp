@@ -28,8 +28,6 @@ covey::task<void> await_until_set(call_ptr awaited, covey::event* which) {
     }
 }
 
-covey::task<void> pass_watch_limit() { co_await covey::schedule_after(std::chrono::seconds(5)); }
-
 }  // namespace
 
 job::job(order work, std::uint64_t for_target, const covey::task_context& here, fetched_objects objects)
@@ -84,13 +82,13 @@ covey::task<outcome> job::follow(worker_slot* held) {
             held->give_up();
             m_may_resume.notify_all();
         } else if (has_given_up && !held->try_resume()) {
-            co_await covey::when_any(held->resume(what.printer), wait_until_set(&m_changed));
+            co_await covey::when_any(held->resume(what.printer), m_changed.wait());
             continue;
         } else if (std::exchange(has_given_up, false)) {
             let_resume();
         }
         if (is_watching) {
-            const auto first = co_await covey::when_any(wait_until_set(&m_changed), pass_watch_limit());
+            const auto first = co_await covey::when_any(m_changed.wait(), covey::schedule_after(std::chrono::seconds(5)));
             if (first.index() == 1) count_watched(true);
         } else if (awaited != nullptr && awaited->running) {
             co_await await_until_set(std::move(awaited), &m_changed);

@@ -1,5 +1,4 @@
 #include <python/native/pool.hpp>
-#include <python/native/serving.hpp>
 #include <python/native/submission.hpp>
 
 #include <covey/place/placement.hpp>
@@ -268,8 +267,7 @@ bool interpreter_pool::is_crowded() const noexcept {
 }
 
 covey::task<bool> throttle::pass(const interpreter_pool* pool) {
-    co_await first_in_line.acquire();
-    const std::unique_ptr<covey::semaphore, void (*)(covey::semaphore*)> first(&first_in_line, [](covey::semaphore* s) { s->release(); });
+    const covey::async_mutex::guard turn = co_await first_in_line.lock();
     for (;;) {
         try {
             co_await covey::timeout(permits.acquire(), 100ms);
@@ -303,8 +301,7 @@ bool worker_slot::try_resume() noexcept {
 }
 
 covey::task<void> worker_slot::resume(covey::peer_id printer) {
-    co_await m_pool.m_first_to_resume.acquire();
-    const at_exit release([this] { m_pool.m_first_to_resume.release(); });
+    const covey::async_mutex::guard turn = co_await m_pool.m_first_to_resume.lock();
     const std::chrono::seconds limit = 5s * (m_pool.m_extra_tasks.load() + 1);
     try {
         co_await covey::timeout(take(), limit);

@@ -18,7 +18,7 @@ namespace pycovey {
 /// A semaphore that cannot deadlock its holders: its first waiter goes on without a permit after a while.
 struct throttle {
     covey::semaphore permits{0};
-    covey::semaphore first_in_line{1};
+    covey::async_mutex first_in_line;
 
     /// Returns true if it has taken a permit. With a pool, it goes on only while that has a free slot.
     covey::task<bool> pass(const interpreter_pool* pool);
@@ -110,7 +110,7 @@ private:
     int m_forker = -1;
     unsigned m_slot_count = 0;
     covey::semaphore m_slots{0};
-    covey::semaphore m_first_to_resume{1};
+    covey::async_mutex m_first_to_resume;
     std::atomic<unsigned> m_extra_tasks{0};  // that have resumed without a slot
     std::atomic<std::int64_t> m_actors{0};
     std::atomic<std::int64_t> m_actor_kib{0};

@@ -118,8 +118,6 @@ order step_of(action what, const order& first) {
     return step;
 }
 
-covey::task<void> wait_until_set(covey::event* which) { co_await which->wait(); }
-
 covey::task<outcome> task_run::run() {
     const covey::task_context& here = co_await covey::get_context();
     covey::service_host& host = covey::service_host::of(here);

@@ -28,7 +28,6 @@ struct task_run {
     covey::task<outcome> run_once();
 };
 
-covey::task<void> wait_until_set(covey::event* which);
 /// Returns a new number for an actor or generator.
 std::uint64_t new_target() noexcept;
 /// Returns the order for a later step of what `first` has made.

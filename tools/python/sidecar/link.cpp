@@ -2,9 +2,7 @@
 
 #include <covey/util/files.hpp>
 
-#include <cerrno>
-
-#include <sys/socket.h>
+#include <utility>
 
 namespace sidecar {
 
@@ -13,12 +11,7 @@ namespace {
 constexpr std::uint32_t max_fields = 16, max_field_bytes = 1U << 28;
 
 bool read_exactly(int socket, void* target, std::size_t size) {
-    for (std::size_t done = 0; done < size;) {
-        const ssize_t count = ::recv(socket, static_cast<char*>(target) + done, size - done, 0);
-        if (count == 0 || (count < 0 && errno != EINTR)) return false;
-        if (count > 0) done += static_cast<std::size_t>(count);
-    }
-    return true;
+    return std::cmp_equal(covey::util::read_all(socket, {static_cast<std::byte*>(target), size}), size);
 }
 
 void append_size(std::string& to, std::size_t size) {

@@ -65,14 +65,12 @@ covey::task<void> work_on(operation asked, covey::environment* env, reply* ended
     }
 }
 
-covey::task<void> wait_for(std::shared_ptr<covey::event> happens) { co_await happens->wait(); }
-
 /// Each operation gets one reply, once nothing of it runs.
 covey::task<void> perform(operation asked, covey::environment* env, std::shared_ptr<covey::event> cancelled) {
     const std::string id = asked.id;
     reply ended;
     covey::task<void> work = work_on(std::move(asked), env, &ended);
-    co_await covey::when_any(std::move(work), wait_for(cancelled));
+    co_await covey::when_any(std::move(work), cancelled->wait());
     cancellations.remove(id);
     python_link::get().send(id, ended.verb, ended.values);
 }
