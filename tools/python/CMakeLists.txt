@@ -5,7 +5,7 @@ find_package(nanobind CONFIG REQUIRED)
 
 # The part without Python's headers, which is most of the work, is the same for every interpreter.
 add_library(covey_python_core OBJECT
-  native/actor_calls.cpp native/batches.cpp native/calls.cpp native/collectives.cpp native/ending.cpp native/ensembles.cpp native/foreign.cpp
+  native/actor_calls.cpp native/calls.cpp native/collectives.cpp native/ending.cpp native/ensembles.cpp native/foreign.cpp
   native/functions.cpp native/instance.cpp native/interpreter.cpp native/job.cpp native/peers.cpp native/pool.cpp native/results.cpp
   native/serving.cpp native/session.cpp native/submission.cpp)
 target_link_libraries(covey_python_core PUBLIC covey::python)

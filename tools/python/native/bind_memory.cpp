@@ -70,7 +70,7 @@ nb::object decode_message(nb::handle bytes, nb::handle handles, nb::handle make_
         arrays.append(make_array(each.type, each.shape, elements, each.offset));
     }
     for (const std::string& each : flat.texts) texts.append(text_to_python(each));
-    return nb::make_tuple(flat.kind, flat.instance, texts, value_reader(arrays).root(flat));
+    return nb::make_tuple(flat.kind, flat.instance, texts, value_to_python(flat.root, arrays));
 }
 
 }  // namespace

@@ -34,12 +34,6 @@ struct py_process {
     }
 };
 
-result with_bytes(std::string bytes) {
-    result made;
-    made.data.bytes = std::move(bytes);
-    return made;
-}
-
 covey::duration seconds_of(double seconds) { return covey::time_span(std::chrono::duration<double>(seconds)); }
 
 covey::task<result> await_sandbox(covey::task<covey::sandbox> creating, sandbox_ptr to) {
@@ -53,45 +47,34 @@ covey::task<result> await_process(covey::task<covey::process> starting, process_
     co_return result();
 }
 
-std::string code_and_reason(const covey::exit_status& status) {
+/// The forms in which Python reads results. False and the end of a stream are empty. @{
+std::string bytes_of(std::string text) { return text; }
+std::string bytes_of(bool is_true) { return is_true ? "1" : ""; }
+std::string bytes_of(const covey::endpoint& address) { return to_string(address); }
+std::string bytes_of(const covey::exit_status& status) {
     return std::to_string(status.code) + " " + std::to_string(static_cast<int>(status.reason));
 }
+std::string bytes_of(const covey::command_result& ended) {
+    return bytes_of(ended.status) + " " + std::to_string(ended.output.size()) + "\n" + ended.output + ended.errors;
+}
+/// @}
 
-covey::task<result> await_status(covey::task<covey::exit_status> waiting) {
-    const covey::exit_status status = co_await std::move(waiting);
-    co_return with_bytes(code_and_reason(status));
+template <class T>
+covey::task<result> await_bytes(covey::task<T> work) {
+    T value = co_await std::move(work);
+    co_return result(outcome_of(status::returned, bytes_of(std::move(value))));
 }
 
-/// The result is empty if the input is closed.
-covey::task<result> await_written(covey::task<bool> writing) {
-    const bool is_written = co_await std::move(writing);
-    co_return with_bytes(is_written ? "1" : "");
-}
-
-/// The result is empty at the end. What is unread stays with the process, so each piece can have a stream of its own.
+/// What is unread stays with the process, so each piece can have a stream of its own.
 covey::task<result> await_piece(covey::stream<std::string> pieces) {
     std::optional<std::string> piece = co_await pieces.next();
-    co_return with_bytes(std::move(piece).value_or(""));
-}
-
-/// The first line has the exit code, the reason and the size of the output. Both streams follow.
-covey::task<result> await_command(covey::task<covey::command_result> running) {
-    const covey::command_result ended = co_await std::move(running);
-    const std::string status = code_and_reason(ended.status);
-    co_return with_bytes(status + " " + std::to_string(ended.output.size()) + "\n" + ended.output + ended.errors);
+    co_return result(outcome_of(status::returned, std::move(piece).value_or("")));
 }
 
 template <class T>
 covey::task<result> await_end(covey::task<T> work) {
     static_cast<void>(co_await std::move(work));
     co_return result();
-}
-
-covey::task<result> await_bytes(covey::task<std::string> reading) { co_return with_bytes(co_await std::move(reading)); }
-
-covey::task<result> await_address(covey::task<covey::endpoint> publishing) {
-    const covey::endpoint address = co_await std::move(publishing);
-    co_return with_bytes(to_string(address));
 }
 
 /// Keeps the handle while its operation runs.
@@ -126,7 +109,7 @@ covey::command command_of(const std::vector<std::string>& words, const std::map<
 py_call run_in_sandbox(const py_sandbox& self, const std::vector<std::string>& words, const std::map<std::string, std::string>& variables,
                        nb::handle input, double timeout) {
     const covey::command what = command_of(words, variables, timeout).input(std::string(borrowed_bytes(input).text()));
-    return use_sandbox(self, [&what](const covey::sandbox& box) { return await_command(box.try_run(what)); });
+    return use_sandbox(self, [&what](const covey::sandbox& box) { return await_bytes(box.try_run(what)); });
 }
 
 /// Without a grace period, `stop` kills.
@@ -143,7 +126,7 @@ void bind_processes(nb::module_& m) {
         }))
         .def("write",
              [](const py_process& self, nb::handle bytes) {
-                 return self.start(await_written(self.started().write(std::string(borrowed_bytes(bytes).text()))));
+                 return self.start(await_bytes(self.started().write(std::string(borrowed_bytes(bytes).text()))));
              })
         .def("close_input", [](const py_process& self) { return self.start(await_end(self.started().close_input())); })
         .def("read",
@@ -152,8 +135,8 @@ void bind_processes(nb::module_& m) {
                  return self.start(await_piece(from_errors ? self.started().errors(end) : self.started().output(end)));
              })
         .def("signal", [](const py_process& self, int number) { return self.start(await_end(self.started().signal(number))); })
-        .def("wait", [](const py_process& self) { return self.start(await_status(self.started().wait())); })
-        .def("kill", [](const py_process& self) { return self.start(await_status(self.started().stop())); });
+        .def("wait", [](const py_process& self) { return self.start(await_bytes(self.started().wait())); })
+        .def("kill", [](const py_process& self) { return self.start(await_bytes(self.started().stop())); });
 }
 
 }  // namespace
@@ -182,7 +165,7 @@ void bind_sandboxes(nb::module_& m) {
                             text target) { return use_sandbox(self, [&](box it) { return await_end(it.download(path, target)); }); })
         .def("publish",
              [](const py_sandbox& self, std::uint16_t port, text address) {
-                 return use_sandbox(self, [&](box it) { return await_address(it.publish(port, covey::endpoint::parse(address))); });
+                 return use_sandbox(self, [&](box it) { return await_bytes(it.publish(port, covey::endpoint::parse(address))); });
              })
         .def("stop", [](const py_sandbox& self) { return use_sandbox(self, [](box it) { return await_end(it.stop()); }); });
 }

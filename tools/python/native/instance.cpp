@@ -427,28 +427,6 @@ void retire_residents(covey::service_host& host) {
     for (const std::shared_ptr<resident>& each : host.get<residents>()->list()) each->retire();
 }
 
-covey::task<void> instance::on_start(covey::context& about) { return m_self->start(about.self(), about.gpus()); }
-
-covey::task<void> instance::on_stop() { return m_self->stop(); }
-
-covey::task<outcome> instance::call_method(order what, std::vector<covey::byte_object> needed) {
-    return m_self->call_method(std::move(what), std::move(needed));
-}
-
-covey::stream<outcome> instance::generate(order what, std::vector<covey::byte_object> needed) {
-    return m_self->items_of(std::move(what), std::move(needed), true);
-}
-
-covey::task<outcome> instance::begin(order what, std::vector<covey::byte_object> needed) {
-    return m_self->begin(std::move(what), std::move(needed));
-}
-
-covey::task<outcome> instance::collect(covey::peer_id origin, std::uint64_t id) const { return m_self->collect({origin, id}); }
-
-covey::stream<outcome> instance::generate_concurrently(order what, std::vector<covey::byte_object> needed) const {
-    return m_self->items_of(std::move(what), std::move(needed), false);
-}
-
 covey::task<void> interrupt_method(covey::peer_id origin, std::uint64_t id) {
     residents& all = *covey::service_host::of(co_await covey::get_context()).get<residents>();
     const call_key key(origin, id);

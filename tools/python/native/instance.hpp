@@ -96,21 +96,29 @@ class instance {
 public:
     instance(order create, actor_plan plan) : m_self(std::make_shared<resident>(std::move(create), std::move(plan))) {}
 
-    covey::task<void> on_start(covey::context& about);
-    covey::task<void> on_stop();
+    covey::task<void> on_start(covey::context& about) { return m_self->start(about.self(), about.gpus()); }
+    covey::task<void> on_stop() { return m_self->stop(); }
     static constexpr bool flushes_on_stop = false;  // it releases the interpreter, also after a restart elsewhere
 
     /// For an actor that runs one method at a time. @{
-    covey::task<outcome> call_method(order what, std::vector<covey::byte_object> needed);
-    covey::stream<outcome> generate(order what, std::vector<covey::byte_object> needed);
+    covey::task<outcome> call_method(order what, std::vector<covey::byte_object> needed) {
+        return m_self->call_method(std::move(what), std::move(needed));
+    }
+    covey::stream<outcome> generate(order what, std::vector<covey::byte_object> needed) {
+        return m_self->items_of(std::move(what), std::move(needed), true);
+    }
     /// @}
 
     /// For the others. `begin` keeps the order of the calls, and `collect` waits for one. It gives `crashed` for a call that an earlier
     /// instance has begun, and `pending` after a second, because calls in flight are limited and must not keep out the one that they
     /// wait for. Of an actor with a name, only const methods can run beside others. @{
-    covey::task<outcome> begin(order what, std::vector<covey::byte_object> needed);
-    covey::task<outcome> collect(covey::peer_id origin, std::uint64_t id) const;
-    covey::stream<outcome> generate_concurrently(order what, std::vector<covey::byte_object> needed) const;
+    covey::task<outcome> begin(order what, std::vector<covey::byte_object> needed) {
+        return m_self->begin(std::move(what), std::move(needed));
+    }
+    covey::task<outcome> collect(covey::peer_id origin, std::uint64_t id) const { return m_self->collect({origin, id}); }
+    covey::stream<outcome> generate_concurrently(order what, std::vector<covey::byte_object> needed) const {
+        return m_self->items_of(std::move(what), std::move(needed), false);
+    }
     using runs_beside = covey::methods<&instance::collect, &instance::generate_concurrently>;
     /// @}
 

@@ -263,11 +263,6 @@ std::string interpreter::ending() {
     return m_ending;
 }
 
-bool interpreter::has_jobs() {
-    const std::lock_guard lock(m_mutex);
-    return !m_jobs.empty();
-}
-
 covey::task<void> interpreter::report_cut_off(const std::string& description) {
     const std::lock_guard lock(m_mutex);
     return send_warning(m_printer, "the process that has run " + m_title + " did not exit: " + description +

@@ -73,7 +73,6 @@ public:
     bool was_killed_by_others() const noexcept { return m_was_killed_by_others; }
 
     /// For the pool. @{
-    bool has_jobs();
     void on_exit(exit_cause cause, std::string description);
     covey::task<void> report_cut_off(const std::string& description);
     /// @}

@@ -231,7 +231,7 @@ covey::task<void> interpreter_pool::close_unused() {
         }
         for (idle_interpreter& each : std::exchange(m_idle, {})) unused.push_back(std::move(each.process));
     }
-    std::erase_if(unused, [](const interpreter_ptr& each) { return each->kind.is_threaded && each->has_jobs(); });
+    std::erase_if(unused, [](const interpreter_ptr& each) { return each->kind.is_threaded && !each->jobs().empty(); });
     for (std::size_t i = 0; i < unused.size() + at_once; ++i) {
         if (i >= at_once) co_await unused[i - at_once]->ended.wait();
         if (i < unused.size()) unused[i]->close();

@@ -64,45 +64,30 @@ inline foreign::value value_from_python(nb::handle from, std::vector<outgoing_ar
     return to;
 }
 
-/// Converts the values of one message.
-class value_reader {
-public:
-    /// `arrays` has a NumPy array for each of the message's.
-    explicit value_reader(nb::list arrays) : m_arrays(std::move(arrays)) {}
-
-    nb::object root(const flat_message& all) const { return read(all.root, 0); }
-
-private:
-    nb::object read(const foreign::value& from, int depth) const {
-        if (depth > max_depth) throw std::length_error("a value from C++ is nested more than 200 levels deep");
-        return std::visit([&](const auto& each) { return convert(each, depth + 1); }, from.data);
-    }
-
-    static nb::object convert(std::monostate /*none*/, int /*depth*/) { return nb::none(); }
-    template <class Number>
-        requires std::is_arithmetic_v<Number>
-    static nb::object convert(Number from, int /*depth*/) {
-        return nb::cast(from);
-    }
-    static nb::object convert(const std::string& from, int /*depth*/) { return text_to_python(from); }
-    static nb::object convert(const foreign::binary& from, int /*depth*/) { return nb::bytes(from.bytes.data(), from.bytes.size()); }
-    nb::object convert(const foreign::sequence& from, int depth) const {
+/// `arrays` has a NumPy array for each of the message's.
+inline nb::object value_to_python(const foreign::value& from, const nb::list& arrays, int depth = 0) {
+    if (depth > max_depth) throw std::length_error("a value from C++ is nested more than 200 levels deep");
+    const auto inner = [&](const foreign::value& each) { return value_to_python(each, arrays, depth + 1); };
+    if (const auto* const truth = std::get_if<bool>(&from.data)) return nb::cast(*truth);
+    if (const auto* const number = std::get_if<std::int64_t>(&from.data)) return nb::cast(*number);
+    if (const auto* const number = std::get_if<std::uint64_t>(&from.data)) return nb::cast(*number);
+    if (const auto* const number = std::get_if<double>(&from.data)) return nb::cast(*number);
+    if (const auto* const text = std::get_if<std::string>(&from.data)) return text_to_python(*text);
+    if (const auto* const data = std::get_if<foreign::binary>(&from.data)) return nb::bytes(data->bytes.data(), data->bytes.size());
+    if (const auto* const at = std::get_if<foreign::array_index>(&from.data)) return arrays[at->index];
+    if (const auto* const list = std::get_if<foreign::sequence>(&from.data)) {
         nb::list all;
-        for (const foreign::value& each : from.items) all.append(read(each, depth));
-        return from.is_tuple ? checked(PyList_AsTuple(all.ptr())) : all;
+        for (const foreign::value& each : list->items) all.append(inner(each));
+        return list->is_tuple ? checked(PyList_AsTuple(all.ptr())) : all;
     }
-    nb::object convert(const foreign::dictionary& from, int depth) const {
-        if (from.items.size() % 2 != 0) throw std::invalid_argument("a key from C++ has no value");
-        nb::dict all;
-        for (std::size_t i = 0; i < from.items.size(); i += 2) {
-            if (PyDict_SetItem(all.ptr(), read(from.items[i], depth).ptr(), read(from.items[i + 1], depth).ptr()) != 0)
-                throw nb::python_error();
-        }
-        return all;
+    const auto* const pairs = std::get_if<foreign::dictionary>(&from.data);
+    if (pairs == nullptr) return nb::none();
+    if (pairs->items.size() % 2 != 0) throw std::invalid_argument("a key from C++ has no value");
+    nb::dict all;
+    for (std::size_t i = 0; i < pairs->items.size(); i += 2) {
+        if (PyDict_SetItem(all.ptr(), inner(pairs->items[i]).ptr(), inner(pairs->items[i + 1]).ptr()) != 0) throw nb::python_error();
     }
-    nb::object convert(foreign::array_index at, int /*depth*/) const { return m_arrays[at.index]; }
-
-    nb::list m_arrays;
-};
+    return all;
+}
 
 }  // namespace pycovey
