@@ -18,11 +18,7 @@ namespace detail {
 
 template <class... Args>
 request request_of(action what, std::string_view name, const Args&... args) {
-    request made;
-    made.what = what;
-    made.name = name;
-    made.arguments = detail::write_arguments(args...);
-    return made;
+    return {.what = what, .name = std::string(name), .arguments = detail::write_arguments(args...)};
 }
 
 template <result R>

@@ -37,15 +37,6 @@ struct stored<std::span<const T>> {
     using type = std::vector<T>;
 };
 
-template <class R>
-struct awaited {
-    using type = R;
-};
-template <class R>
-struct awaited<task<R>> {
-    using type = R;
-};
-
 template <auto F, class R, class... Ps>
 struct export_of {
     static constexpr std::size_t arity = sizeof...(Ps);
@@ -67,10 +58,10 @@ struct export_of {
             co_await std::apply(F, std::move(arguments));
         } else if constexpr (std::is_void_v<R>) {
             std::apply(F, std::move(arguments));
-        } else if constexpr (std::same_as<R, typename awaited<R>::type>) {
+        } else if constexpr (!is_a<R, task>) {
             result.root = detail::write(std::apply(F, std::move(arguments)), result.arrays);
         } else {
-            const typename awaited<R>::type returned = co_await std::apply(F, std::move(arguments));
+            const auto returned = co_await std::apply(F, std::move(arguments));
             result.root = detail::write(returned, result.arrays);
         }
         co_return result;

@@ -61,7 +61,7 @@ public:
                 std::optional<reply> first = co_await m_elsewhere.next();
                 if (first && first->is != status::refused) answer = std::move(*first);
             } catch (const error& e) {
-                if (!is_loss(e)) throw;
+                if (!is_out_of_reach(e)) throw;
             }
         }
         if (answer.is == status::refused) throw python_class_refused("no peer can run " + m_create.name + ": " + answer.text);
@@ -77,7 +77,7 @@ public:
         try {
             answer = co_await std::move(calling);
         } catch (const error& e) {
-            answer = reply_of(is_loss(e) ? status::process_lost : status::raised, covey::detail::without_code(e.code(), e.what()));
+            answer = reply_of(is_out_of_reach(e) ? status::process_lost : status::raised, covey::detail::without_code(e.code(), e.what()));
             answer.type = own_error_type;
             answer.version = std::to_string(e.code().value());
         }
@@ -87,8 +87,7 @@ public:
 
     static constexpr bool flushes_on_stop = false;
     task<void> on_stop() {
-        request drop;
-        drop.what = action::drop;
+        const request drop{.what = action::drop};
         try {
             if (m_process) co_await call_serve(on(m_process, {.deadline = std::chrono::seconds(5)}), drop);
         } catch (const error&) {

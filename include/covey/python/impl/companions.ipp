@@ -53,7 +53,7 @@ task<reply> companion::call(request what) const {
     try {
         co_return co_await std::move(calling);
     } catch (const error& e) {
-        if (!is_loss(e)) throw;
+        if (!is_out_of_reach(e)) throw;
         why = e.what();
     }
     const std::optional<exit_status> end = co_await end_within(child, std::chrono::seconds(1));

@@ -5,18 +5,9 @@
 
 namespace covey::python::detail {
 
-inline reply reply_of(status is, std::string text, peer_id by = {}) {
-    reply made;
-    made.is = is;
-    made.text = std::move(text);
-    made.by = by;
-    return made;
-}
+using covey::detail::is_out_of_reach;
 
-/// Returns true if the error says that the other process has gone.
-inline bool is_loss(const error& e) noexcept {
-    return e.code() == errc::link_lost || e.code() == errc::peer_lost || e.code() == errc::unreachable || e.code() == errc::unknown_peer;
-}
+inline reply reply_of(status is, std::string text, peer_id by = {}) { return {.is = is, .text = std::move(text), .by = by}; }
 
 /// In a handler: rethrows the error, with the name of the user's function in place of covey's own.
 [[noreturn]] void rethrow_with_name(const error& e, const std::string& name);

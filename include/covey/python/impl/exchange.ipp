@@ -85,7 +85,7 @@ task<bool> attempts::settle(request* what, reply* answer) {
         co_await fetch_arrays(&answer->result);
         co_return true;
     } catch (const error& e) {
-        if ((e.code() != errc::object_lost && !is_loss(e)) || m_retries-- <= 0) throw;
+        if ((e.code() != errc::object_lost && !is_out_of_reach(e)) || m_retries-- <= 0) throw;
     }
     co_return false;
 }

@@ -24,9 +24,7 @@ task<void> call_locally(companion_ptr process, request what, reply* answer) {
 }
 
 task<void> drop_instance(companion_ptr process, std::uint64_t instance) {
-    request what;
-    what.what = action::drop;
-    what.instance = instance;
+    const request what{.what = action::drop, .instance = instance};
     co_await process->call(what);
 }
 

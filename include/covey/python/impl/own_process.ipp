@@ -28,8 +28,7 @@ task<reply> own_process::call(request what) const {
 
 task<void> own_process::stop() {
     const companion_ptr process = std::exchange(m_process, nullptr);
-    request drop;
-    drop.what = action::drop;
+    const request drop{.what = action::drop};
     try {
         if (process != nullptr) co_await call_serve(on(process->id, {.deadline = std::chrono::seconds(5)}), drop);
     } catch (const error&) {

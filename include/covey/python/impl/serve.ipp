@@ -39,11 +39,7 @@ void refuse_other_arguments(const export_entry& entry, const request& what) {
     }
 }
 
-reply raised(std::string type, std::string text) {
-    reply made = reply_of(status::raised, std::move(text));
-    made.type = std::move(type);
-    return made;
-}
+reply raised(std::string type, std::string text) { return {.is = status::raised, .type = std::move(type), .text = std::move(text)}; }
 
 task<reply> run_export(request what) {
     const auto found = exports().find(what.name);
@@ -74,7 +70,7 @@ task<reply> serve_request(context* about, request what) {
     try {
         co_await fetch_arrays(&what.arguments);
     } catch (const error& e) {
-        if (e.code() != errc::object_lost && !is_loss(e)) throw;
+        if (e.code() != errc::object_lost && !is_out_of_reach(e)) throw;
         co_return reply_of(status::input_lost, e.what(), about->self());
     }
     task<reply> running = is_export ? run_export(std::move(what)) : interpreter(*about, std::move(what));
