@@ -192,11 +192,6 @@ def refresh(is_thorough: bool = False) -> None:
             _look_at_subclasses()
 
 
-def capture() -> State:
-    refresh(is_thorough=True)
-    return state
-
-
 def source_of(value: Any) -> Variable | None:
     """Returns the variable of a module from which the script may have imported this global."""
     variable = _watch.places.get(id(value)) if _watch is not None else None

@@ -7,7 +7,6 @@ import threading
 import time
 
 from . import _draws, _native, _new_files, _settings
-from ._arrivals import Arrivals
 from ._errors import error_of, with_source_lines
 from ._protocol import DRAWN, FAILED, FAILURE, FILE_PART, LAST_FILES, LOG_RECORD, STDOUT, WARNING
 
@@ -48,7 +47,7 @@ class Reporter:
 
     def __init__(self, session: _native.Session) -> None:
         self._session = session
-        self.arrivals: Arrivals | None = None  # if workers may have a copy of the working directory
+        self.arrivals: _new_files.Arrivals | None = None  # if workers may have a copy of the working directory
         self.is_worker = False
         self._lock = threading.RLock()
         self._due = time.monotonic() + _INTERVAL_S

@@ -16,9 +16,9 @@ from typing import TYPE_CHECKING, Any
 import cloudpickle
 
 from . import _channel, _devices, _ending, _native, _proxy, _reports, _settings
-from ._arrivals import Arrivals
 from ._code import Publisher
 from ._exceptions import CodeMismatchError, Error, ResourceError
+from ._new_files import Arrivals
 from ._protocol import RETURNED
 from ._reports import Reporter
 

@@ -49,7 +49,8 @@ def _settings_of_script() -> _settings.Settings:
 
 def dump(function: Callable[..., Any], space: Mapping[str, Range]) -> bytes:
     file = io.BytesIO()
-    pickle.dump((_module_variables.capture(), _settings_of_script(), seeds.of_script()), file)  # loading these imports nothing
+    _module_variables.refresh(is_thorough=True)
+    pickle.dump((_module_variables.state, _settings_of_script(), seeds.of_script()), file)  # loading these imports nothing
     pickler = _Pickler(file)
     pickler.dump((function, dict(space)))
     pickler.dump(dict(pickler.definitions))

@@ -3,6 +3,7 @@
 After a trial that fails, is stopped or leaves processes behind, it ends as that trial has, and covey-tune ends the rest.
 """
 
+import collections
 import contextlib
 import ctypes
 import gc
@@ -16,13 +17,12 @@ import socket
 import struct
 import sys
 import threading
-from collections.abc import Mapping
+from collections.abc import Hashable, Mapping
 from typing import Any, NamedTuple, NoReturn
 
 from .. import _devices, _environment, _libraries
 from . import preloading, script
 from .ending import QuickExit
-from .numbering import Numbering
 from .reporting import Assignment, Dialog
 from .search_path import SearchPath
 
@@ -44,7 +44,7 @@ class Plan(NamedTuple):
     metrics: list[str]
     selection: list[str]
     combines: bool
-    values_per_step: int  # see Numbering
+    values_per_step: int  # see _Numbering
     reuses_process: bool
     named_modules: list[str]  # these two: see preloading.preload
     found_modules: list[str] | None
@@ -52,6 +52,27 @@ class Plan(NamedTuple):
 
 def _say(line: str) -> None:
     os.write(1, f"\ncovey.tune {line}\n".encode())
+
+
+class _Numbering:
+    """Numbers the reports without a step under `select` or `combine`, as covey-tune does, except that each rank counts its own."""
+
+    def __init__(self, values_per_step: int) -> None:
+        """With 0, all values belong to one step."""
+        self._values_per_step = values_per_step
+        self._counts: collections.Counter[Hashable] = collections.Counter()
+        self._has_ranks = False
+
+    def next(self, series: Hashable, rank: int, is_rank: bool) -> int:
+        self._has_ranks |= is_rank
+        earlier = self._counts[series, rank]
+        self._counts[series, rank] += 1
+        size = 1 if self._has_ranks else self._values_per_step
+        return 1 + earlier // size if size else 1
+
+    def is_ambiguous(self) -> bool:
+        """Returns whether the reports of a rank may be either steps or folds."""
+        return self._has_ranks and self._values_per_step == 0 and max(self._counts.values()) > 1
 
 
 class _Relay:
@@ -65,7 +86,7 @@ class _Relay:
 
     def _begin_trial(self) -> None:
         self._verdict = b"1"
-        self._numbering = Numbering(self._plan.values_per_step)
+        self._numbering = _Numbering(self._plan.values_per_step)
         self._has_objective = self._counts_steps = self._has_other_ranks = False
         self._other_names: list[str] = []
 
