@@ -44,6 +44,22 @@ def test_calls_follow_the_settings_of_libraries():
     assert not done.stderr
 
 
+def test_a_call_fails_while_its_worker_lacks_a_setting():
+    done = script("""
+        import os, threading, numpy, covey, pytest
+        covey.init(1)
+        def late(): return __import__("numpy").geterrcall()
+        lock = threading.Lock()
+        numpy.seterrcall(lambda *args: lock)
+        for function, *args in [late], [os.mkdir, "ran"]:
+            with pytest.raises(covey.Error, match="setting 'call' of numpy: it cannot be pickled"):
+                covey.remote(function).remote(*args).result()
+        numpy.seterrcall(None)
+        assert covey.remote(late).remote().result() is None and not os.path.exists("ran")
+    """)
+    assert not done.stderr
+
+
 def test_the_umask_and_the_temporary_folder_are_the_script_s():
     script("""
         import os, tempfile, covey

@@ -203,12 +203,7 @@ def send_output(kind: int, data: bytes) -> bool:
     return job is not None
 
 
-def warn_without_script(text: str) -> None:
-    """A tuning trial replaces this, because its output goes to a file."""
-    print(f"covey: warning: {text}\n", end="", file=sys.stderr, flush=True)  # one write, because processes share the stream
-
-
 def warn(text: str) -> None:
     """Warns the script, or else on this process's standard error, which the launcher shows."""
     if not send_output(WARNING, text.encode(errors="backslashreplace")):
-        warn_without_script(text)
+        print(f"covey: warning: {text}\n", end="", file=sys.stderr, flush=True)  # one write, because processes share the stream

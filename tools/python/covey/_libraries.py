@@ -13,7 +13,8 @@ from typing import Any
 
 import cloudpickle
 
-from . import _channel, _environment, _modules, _registries
+from . import _environment, _modules, _registries
+from ._exceptions import Error
 from ._library_settings import LIBRARIES, Library, copy_sign
 from ._protocol import ATOMS
 
@@ -44,6 +45,7 @@ thread = _Thread()
 _defaults: dict[str, Mapping[str, bytes]] = {}
 _applied: dict[str, Mapping[str, bytes]] = {}
 _wanted: State = {}
+_failures: dict[tuple[str, str], str] = {}  # why a setting could not be taken, by module and key
 
 
 def _dump(value: Any) -> bytes:
@@ -79,9 +81,16 @@ def _set_up(name: str, is_forced: bool = False) -> None:
         if key in defaults and (data != before.get(key) or (is_forced and data != defaults[key])):
             try:
                 library.write(sys.modules[name], key, pickle.loads(data))
+                _failures.pop((name, key), None)
             except Exception as failure:  # noqa: BLE001
-                cause = repr(failure) if data else "it cannot be pickled"
-                _channel.warn(f"a worker cannot take the caller's setting {key!r} of {name}: {cause}; set it in the task")
+                _failures[name, key] = repr(failure) if data else "it cannot be pickled"
+
+
+def check() -> None:
+    """Raises while this process lacks a setting of its caller. Imports must not, because few libraries survive a second import."""
+    if _failures:
+        (name, key), cause = min(_failures.copy().items())
+        raise Error(f"a worker cannot take the caller's setting {key!r} of {name}: {cause}; set it only in the call", "bad_argument")
 
 
 def apply(theirs: State, is_forced: bool = False) -> None:

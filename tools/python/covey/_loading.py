@@ -92,6 +92,7 @@ def _compare(context: Context, may_reload: bool = False) -> bool:
 
 
 def check_late_imports(context: Context) -> None:
+    _libraries.check()
     try:
         _compare(context)
     except Mismatch as failure:
@@ -162,6 +163,7 @@ def _load(job: Job, context: Context, is_method: bool, takes_settings: bool) -> 
         _libraries.apply(context.settings.libraries, is_forced=has_imported and _channel.is_in_plain_task())
     if (has_imported or not _kept.has_run_task) and _channel.is_in_plain_task():
         _generators.reseed_libraries()  # an installed package may have seeded them
+    _libraries.check()
     function = function if job.function else target
     return Call(function.__wrapped__ if isinstance(function, Wrapper) else function, args, kwargs, retry_on, context)
 

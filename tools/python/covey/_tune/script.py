@@ -9,7 +9,7 @@ import types
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from .. import _channel, _environment, _libraries, _module_variables, _pickling, _settings
+from .. import _environment, _libraries, _module_variables, _pickling, _settings
 from .._running import result_of
 from . import seeds
 from .ranges import Range
@@ -61,7 +61,6 @@ def _load(data: bytes, main: dict[str, Any], seed: int | None = None) -> Call:
     """Adds the script's definitions to `main`, and returns the call of the function."""
     file = io.BytesIO(data)
     variables, settings, generators = pickle.load(file)
-    _channel.warn_without_script = _warn
     _libraries.watch_imports()
     if seed is not None:
         seeds.apply(generators, seed, keeps_seeded=False)
@@ -80,17 +79,15 @@ def _load(data: bytes, main: dict[str, Any], seed: int | None = None) -> Call:
         seeds.apply(generators, seed, keeps_seeded=True)
 
     def call(texts: list[str]) -> Any:
+        _libraries.check()
         result = function(**{name: each._value(text) for (name, each), text in zip(space.items(), texts, strict=True)})
-        if seed is not None and (late := seeds.missed(generators)):
-            _warn(f"the script's seed does not reach {min(late)}, which the function imports; seed it there, or name it in preload=")
+        _libraries.check()  # for those that the function has imported
+        if seed is not None and (late := seeds.missed(generators)) and (dialog := own_dialog()) is not None:
+            text = f"the script's seed does not reach {min(late)}, which the function imports; seed it there, or name it in preload="
+            dialog.ask("warning", text=text)
         return result
 
     return call
-
-
-def _warn(text: str) -> None:
-    if (dialog := own_dialog()) is not None:
-        dialog.ask("warning", text=text.replace("in an initializer", "in the function"))
 
 
 def become_script(data: bytes, first: Assignment) -> Call:
