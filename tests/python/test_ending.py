@@ -186,7 +186,7 @@ def test_a_failure_that_nobody_has_read_fails_the_script(text, code):
     assert ("ZeroDivisionError" in done.stderr) == bool(code) and Path("log").read_text() == "flushed"
 
 
-def test_a_process_that_does_not_exit_is_killed_and_reported():
+def test_a_process_that_does_not_exit_is_killed_and_fails_the_script():
     done = script(
         """
         import time, covey
@@ -195,9 +195,10 @@ def test_a_process_that_does_not_exit_is_killed_and_reported():
                 time.sleep(600)
         covey.remote(name="stuck")(Stuck).remote()
         """,
+        code=1,
         COVEY_PYTHON_STOP_GRACE="1",
     )
-    assert "the process that has run Stuck did not exit: it was killed after 1 s" in done.stderr
+    assert "error: the process that has run Stuck did not exit: it was killed after 1 s" in done.stderr
 
 
 def test_what_tasks_and_actors_leave_unfinished_is_reported():

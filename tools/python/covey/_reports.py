@@ -73,7 +73,7 @@ class Reporter:
                     if self.arrivals is not None and (failure := self.arrivals.take(data)):
                         fail(failure)
                 elif number == FAILURE:
-                    fail(None)
+                    fail(data.decode(errors="replace") or None)
                 elif number == LAST_FILES:
                     _new_files.finish(self._session)
                 elif number == WARNING:

@@ -265,8 +265,9 @@ std::string interpreter::ending() {
 
 covey::task<void> interpreter::report_cut_off(const std::string& description) {
     const std::lock_guard lock(m_mutex);
-    return send_warning(m_printer, "the process that has run " + m_title + " did not exit: " + description +
-                                       ", in a method, destructor, exit handler or thread; COVEY_PYTHON_STOP_GRACE gives it more seconds");
+    return send_output(m_printer, static_cast<int>(output_kind::failure),
+                       "the process that has run " + m_title + " did not exit: " + description +
+                           ", in a method, destructor, exit handler or thread; COVEY_PYTHON_STOP_GRACE gives it more seconds");
 }
 
 void interpreter::on_exit(exit_cause cause, std::string description) {
