@@ -1,3 +1,4 @@
+#include <python/native/collectives.hpp>
 #include <python/native/ensembles.hpp>
 #include <python/native/instance.hpp>
 
