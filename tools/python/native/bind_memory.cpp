@@ -70,7 +70,7 @@ nb::object decode_message(nb::handle bytes, nb::handle handles, nb::handle make_
         arrays.append(make_array(each.type, each.shape, elements, each.offset));
     }
     for (const std::string& each : flat.texts) texts.append(text_to_python(each));
-    return nb::make_tuple(flat.kind, flat.instance, texts, value_reader(arrays).root(flat));
+    return nb::make_tuple(flat.kind, flat.instance, texts, value_to_python(flat.root, arrays));
 }
 
 }  // namespace
@@ -100,9 +100,6 @@ void bind_memory(nb::module_& m) {
         .def_prop_ro("creation", [](const actor_handle& self) {
             return py_call{owned<call>(self.self->link.creation), owned<session>(self.self->home)};
         });
-}
-
-void bind_messages(nb::module_& m) {
     nb::class_<outgoing_array>(m, "Array")
         .def(nb::new_([](std::string type, std::vector<std::uint64_t> shape, nb::handle elements, std::uint64_t offset) {
             outgoing_array made{{std::move(type), std::move(shape), {}, offset, PyObject_CheckBuffer(elements.ptr()) == 0}, nb::none()};
