@@ -1,4 +1,6 @@
 #include <covey/durable/detail/codec.hpp>
+#include <covey/durable/detail/names.hpp>
+#include <covey/durable/error.hpp>
 #include <covey/object/object.hpp>
 
 namespace covey::durable::detail {
@@ -16,6 +18,12 @@ std::string encode_checked(function_ref<void(byte_buffer&)> write) {
                     "a durable value is limited to 64 MiB, but this one has " + std::to_string(out.size()) + " bytes: put it in a volume");
     }
     return std::string(as_text(out));
+}
+
+std::string reconcile_names(std::string_view recorded, std::string_view current, const std::string& what) {
+    storage::merged_names merged = storage::merge_field_names(recorded, current);
+    if (merged.conflict.empty()) return std::move(merged.text);
+    throw suspended(what + " was recorded with " + merged.conflict + ": restore that, or use another name");
 }
 
 }  // namespace covey::durable::detail

@@ -2,9 +2,9 @@
 
 #include <covey/core/hash.hpp>
 #include <covey/storage/error.hpp>
-#include <covey/train/detail/agreement.hpp>
 #include <covey/train/detail/checkpoint_reader.hpp>
 #include <covey/train/detail/checkpoint_writer.hpp>
+#include <covey/train/impl/agreement.hpp>
 
 #include <array>
 #include <cstdio>

@@ -1,8 +1,8 @@
 #pragma once
 
 #include <covey/storage/store.hpp>
-#include <covey/train/detail/agreement.hpp>
 #include <covey/train/detail/rank_metrics.hpp>
+#include <covey/train/impl/agreement.hpp>
 #include <covey/wire/codec.hpp>
 
 #include <algorithm>

@@ -22,10 +22,6 @@ void check_for_sandbox(const command_spec& spec);
 std::string create_sandbox_cgroup(const box_settings& settings);
 /// Returns the seccomp program. Throws sandbox_error in a build without libseccomp.
 std::string system_call_filter();
-/// Returns what all commands of a sandbox have in common. `user` applies under root. Blocks.
-launching::launch_request sandbox_request(const prepared_image& prepared, const box_settings& settings, std::uint32_t user);
-/// Returns how to start the sandbox's runtime, without its input and cgroup. Blocks. Throws std::system_error.
-child_order runtime_order(const launching::launch_request& inside, const box_settings& settings);
 
 /// Its tasks run on io_thread(), except for `create`.
 class box final : public enclosure, public std::enable_shared_from_this<box> {

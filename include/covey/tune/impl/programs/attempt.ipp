@@ -13,10 +13,10 @@
 #include <covey/tune/detail/file_pattern.hpp>
 #include <covey/tune/detail/metric_files.hpp>
 #include <covey/tune/detail/metric_reader.hpp>
-#include <covey/tune/detail/trial_folder.hpp>
 #include <covey/tune/impl/errors.hpp>
 #include <covey/tune/impl/programs/command_line.hpp>
 #include <covey/tune/impl/programs/idle_commands.hpp>
+#include <covey/tune/impl/programs/trial_folder.hpp>
 #include <covey/tune/impl/programs/trial_result.hpp>
 #include <covey/tune/impl/programs/working_copy.hpp>
 #include <covey/tune/impl/requests.hpp>

@@ -3,6 +3,7 @@
 
 #include <covey/process/process.hpp>
 
+#include <algorithm>
 #include <cstdint>
 #include <map>
 #include <mutex>
@@ -19,12 +20,29 @@ public:
         std::map<std::string, std::optional<std::string>> variables;
     };
 
-    void add(std::uint64_t gpus, entry idle);
+    void add(std::uint64_t gpus, entry idle) {
+        const std::lock_guard lock(m_mutex);
+        m_by_gpus.emplace(gpus, std::move(idle));
+    }
+
     /// Returns a command of this run that was started with these GPUs and the variables of `wanted`. If there is none, it ends one that
     /// the caller's new command replaces.
-    std::optional<process> take(std::uint64_t gpus, std::uint64_t run, const command& wanted);
+    std::optional<process> take(std::uint64_t gpus, std::uint64_t run, const command& wanted) {
+        const std::lock_guard lock(m_mutex);
+        const auto [begin, end] = m_by_gpus.equal_range(gpus);
+        const auto fits = [&](const auto& each) { return each.second.run == run && each.second.variables == wanted.spec().variables; };
+        if (const auto found = std::find_if(begin, end, fits); found != end) return std::move(m_by_gpus.extract(found).mapped().running);
+        if (begin != end) m_by_gpus.erase(begin);
+        return std::nullopt;
+    }
+
     /// Returns what tells an idle command its next trial: a line with a size, and then the arguments and the directory, with zeros between.
-    static std::string request_for(const command& wanted);
+    static std::string request_for(const command& wanted) {
+        std::string words;
+        for (const std::string& each : wanted.spec().arguments) words.append(each).push_back('\0');
+        words += wanted.spec().directory;
+        return std::to_string(words.size()).append("\n").append(words);
+    }
 
 private:
     std::mutex m_mutex;

@@ -2,9 +2,8 @@
 
 #include <covey/core/error.hpp>
 #include <covey/tune/detail/checkpoint_key.hpp>
-#include <covey/tune/detail/initial_failures.hpp>
-#include <covey/tune/detail/population.hpp>
 #include <covey/tune/detail/study.hpp>
+#include <covey/tune/impl/search/population.hpp>
 
 #include <algorithm>
 #include <cmath>
@@ -42,6 +41,21 @@ bool has_values(const trial_record& trial, const std::vector<parameter>& values,
         const parameter* const own = trial.find(each.name);
         return own != nullptr ? value_in(each, own->range) == own->value : may_lack;
     });
+}
+
+/// Returns what two failures share if they have the same cause: the first and last line of the error, without numbers and choices.
+std::string failure_signature(const trial_record& failed) {
+    std::string text = failed.error;
+    if (const std::size_t first = text.find('\n'); first != std::string::npos) text.erase(first, text.rfind('\n') - first);
+    const auto is_in_word = [&text](std::size_t at) { return at < text.size() && (text[at] | 0x20) >= 'a' && (text[at] | 0x20) <= 'z'; };
+    for (const parameter& each : failed.parameters) {
+        const std::string value = each.text();
+        for (std::size_t at = text.find(value); !value.empty() && at != std::string::npos; at = text.find(value, at + 1)) {
+            if (!is_in_word(at - 1) && !is_in_word(at + value.size())) text.erase(at, value.size());
+        }
+    }
+    std::erase_if(text, [](char c) { return (c >= '0' && c <= '9') || c == '.' || c == '-'; });
+    return text;
 }
 
 bool has_progress(const trial_record& trial) noexcept { return !trial.reports.empty() || !trial.checkpoint.empty(); }

@@ -1,6 +1,7 @@
+// The decisions of population-based training (Jaderberg et al., 2017).
 #pragma once
 
-#include <covey/tune/detail/population.hpp>
+#include <covey/tune/detail/space.hpp>
 
 #include <algorithm>
 #include <cmath>
@@ -8,7 +9,18 @@
 
 namespace covey::tune::detail {
 
-std::vector<exploitation> choose_donors(std::vector<standing> population, double fraction, random_source& random) {
+struct standing {
+    std::size_t trial = 0;
+    double loss = 0;  ///< NaN is worst
+};
+
+struct exploitation {
+    std::size_t trial = 0;
+    std::size_t donor = 0;
+};
+
+/// Pairs each of the worst trials with one of the best. No donor is also a recipient, and a donor is strictly better.
+inline std::vector<exploitation> choose_donors(std::vector<standing> population, double fraction, random_source& random) {
     const auto rank = [](const standing& of) { return std::pair(std::isnan(of.loss), std::isnan(of.loss) ? 0 : of.loss); };
     std::sort(population.begin(), population.end(),
               [&rank](const standing& a, const standing& b) { return std::pair(rank(a), a.trial) < std::pair(rank(b), b.trial); });
@@ -22,7 +34,8 @@ std::vector<exploitation> choose_donors(std::vector<standing> population, double
     return pairs;
 }
 
-double perturb(const parameter& inherited, const pbt_options& how, random_source& random) {
+/// Returns a value near the parameter's, or a new one.
+inline double perturb(const parameter& inherited, const pbt_options& how, random_source& random) {
     const distribution& range = inherited.range;
     if (is_discrete(range) && !how.perturb_discrete) return inherited.value;
     if (random.chance(how.resample)) return from_unit(range, random.uniform());

@@ -1,14 +1,18 @@
+// Small collective operations on values of any length.
 #pragma once
 
+#include <covey/group/cpu_group.hpp>
 #include <covey/storage/error.hpp>
-#include <covey/train/detail/agreement.hpp>
 
 #include <array>
 #include <cstdint>
+#include <string>
+#include <vector>
 
 namespace covey::train::detail {
 
-COVEY_INLINE task<std::string> broadcast_text(const cpu_group* group, std::string text, std::size_t root) {
+/// Returns the text of rank `root` on every rank.
+inline task<std::string> broadcast_text(const cpu_group* group, std::string text, std::size_t root) {
     std::array<std::uint64_t, 1> size{text.size()};
     co_await group->broadcast(size, root);
     text.resize(size[0]);
@@ -16,14 +20,16 @@ COVEY_INLINE task<std::string> broadcast_text(const cpu_group* group, std::strin
     co_return text;
 }
 
-COVEY_INLINE task<std::string> first_text(const cpu_group* group, std::string text) {
+/// Returns on every rank the first text, in rank order, that is not empty.
+inline task<std::string> first_text(const cpu_group* group, std::string text) {
     std::array<std::uint64_t, 1> first{text.empty() ? group->size() : group->rank()};
     co_await group->all_reduce(first, minimum);
     if (first[0] == group->size()) co_return std::string();
     co_return co_await broadcast_text(group, std::move(text), first[0]);
 }
 
-COVEY_INLINE task<std::vector<std::string>> gather_texts(const cpu_group* group, std::string text) {
+/// Returns every rank's text on rank 0, and nothing on the others.
+inline task<std::vector<std::string>> gather_texts(const cpu_group* group, std::string text) {
     std::vector<std::uint64_t> sizes(group->size(), text.size());
     co_await group->all_gather(sizes);
     std::vector<std::string> all;
@@ -40,7 +46,8 @@ COVEY_INLINE task<std::vector<std::string>> gather_texts(const cpu_group* group,
     co_return all;
 }
 
-COVEY_INLINE task<void> succeed_together(const cpu_group* group, task<void> work) {
+/// Awaits `work` on every rank. If it throws a storage error on any rank, all ranks throw storage::storage_error.
+inline task<void> succeed_together(const cpu_group* group, task<void> work) {
     std::string failure;
     try {
         co_await std::move(work);
