@@ -49,7 +49,6 @@ private:
     /// How many lease timeouts running calls hold back others before that is reported.
     static constexpr std::uint64_t stall_leases = 20;
 
-    static task<void> sleep(duration time) { co_await schedule_after(time); }
     task<void> wait_for_change() {
         co_await m_changed.wait();
         m_changed.reset();
@@ -97,7 +96,7 @@ private:
     task<void> keep_starting(scope* children) {
         for (;;) {
             co_await logged("list the spawned calls", start_round(children));
-            co_await when_any(wait_for_change(), sleep(poll_period));
+            co_await when_any(wait_for_change(), schedule_after(poll_period));
         }
     }
 
@@ -141,7 +140,7 @@ private:
     /// Returns when fewer than `count` calls run, or when others have waited for `max_leases` lease timeouts in a row.
     task<void> hold_back_calls(std::size_t count, std::uint64_t max_leases) {
         for (std::uint64_t leases = 0; leases < max_leases; leases = m_has_backlog ? leases + 1 : 0) {
-            co_await when_any(wait_for_fewer_than(count), sleep(m_options.lease_timeout));
+            co_await when_any(wait_for_fewer_than(count), schedule_after(m_options.lease_timeout));
             if (m_running.size() < count) co_return;
             co_await logged("list the spawned calls", look_for_backlog());
         }

@@ -13,11 +13,6 @@ constexpr unsigned takeover_attempts = 10;
 /// Limits how late a waiting consumer notices an item that another job has pushed.
 constexpr std::uint64_t wait_nanoseconds_max = 1'000'000'000;
 
-task<void> wait_for_event(std::shared_ptr<event> awaited_event) { co_await awaited_event->wait(); }
-task<void> wait_for_time(std::uint64_t nanoseconds) {
-    co_await schedule_after(std::chrono::duration<std::uint64_t, std::nano>(nanoseconds));
-}
-
 }  // namespace
 
 collection_server::collection_server(std::shared_ptr<journal_io> io, journal_options options) : m_io(std::move(io)), m_options(options) {}
@@ -48,7 +43,7 @@ task<reply> collection_server::commit(const request* asked) {
             if (attempt == takeover_attempts) throw;
         }
         // A random pause lets the other writer make progress.
-        co_await wait_for_time(m_io->random() % (std::uint64_t{5'000'000} << attempt));
+        co_await schedule_after(std::chrono::nanoseconds(m_io->random() % (std::uint64_t{5'000'000} << attempt)));
     }
 }
 
@@ -72,7 +67,7 @@ task<reply> collection_server::serve(const request* asked) {
     if (given.ok && (asked->what == operation::push || asked->what == operation::postpone)) announce_arrival();
     if (arrival != nullptr && !given.ok) {
         const std::uint64_t limit = given.number == 0 ? wait_nanoseconds_max : std::min(given.number, wait_nanoseconds_max);
-        co_await when_any(wait_for_event(arrival), wait_for_time(limit));
+        co_await when_any(arrival->wait(), schedule_after(std::chrono::nanoseconds(limit)));
     }
     co_return given;
 }

@@ -31,7 +31,8 @@ public:
     /// Returns false as soon as this or the caller is asked to stop.
     task<bool> sleep(duration time) {
         const stop_token outer = co_await get_stop_token();
-        const stop_callback forward(outer, forwarder{this});
+        const auto forward = [this]() noexcept { request_stop(); };
+        const stop_callback<decltype(forward)> forwarding(outer, forward);
         try {
             co_await with_stop_token(delay(time), m_stop.get_token());
         } catch (const stopped&) {
@@ -57,11 +58,6 @@ public:
     }
 
 private:
-    struct forwarder {
-        lifetime* to;
-        void operator()() const noexcept { to->request_stop(); }
-    };
-
     static task<void> delay(duration time) { co_await schedule_after(time); }
 
     stop_source m_stop;

@@ -253,9 +253,8 @@ bool child::take_output(captured& from) {
 }
 
 task<void> child::enforce_limits() {
-    const auto await_stop = [](event* stopping) -> task<void> { co_await stopping->wait(); };
     try {
-        co_await timeout(await_stop(&m_stopping), m_limits.timeout.value_or(duration::max()));
+        co_await timeout(m_stopping.wait(), m_limits.timeout.value_or(duration::max()));
     } catch (const error&) {
         request_stop(end_reason::timed_out);
     }

@@ -32,9 +32,6 @@ inline task<void> hold_cores(std::uint64_t run) {
 
 namespace {
 
-task<void> wait_for(event* signal) { co_await signal->wait(); }
-task<void> sleep_for(duration time) { co_await schedule_after(time); }
-
 /// Returns why the scheduler could not have acted on this complete trial, or nothing. A command's last report is its result.
 std::string explain_idle_scheduler(const options& how, const trial_record& complete, bool is_command) {
     const scheduler& prune = how.prune;
@@ -292,7 +289,7 @@ private:
         m_shared->cores_held.reset();
         m_reservation->spawn(remote(on(m_calls.self(), {.cores = cores}), fn<hold_cores>, m_run));
         // Other calls, such as those of another study, may keep the cores for long.
-        static_cast<void>(co_await when_any(wait_for(&m_shared->cores_held), sleep_for(std::chrono::seconds(10))));
+        static_cast<void>(co_await when_any(m_shared->cores_held.wait(), schedule_after(std::chrono::seconds(10))));
     }
 
     task<void> release_own_cores() {

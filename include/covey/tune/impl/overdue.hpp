@@ -42,11 +42,6 @@ struct detached_call {
     std::exception_ptr thrown;
 };
 
-struct stop_forwarder {
-    detached_call* to;
-    void operator()() const noexcept { to->running.request_stop(); }
-};
-
 inline task<void> run_detached(detached_call* shared, task<outcome> call) {
     try {
         shared->how = co_await std::move(call);
@@ -57,8 +52,6 @@ inline task<void> run_detached(detached_call* shared, task<outcome> call) {
 }
 
 inline task<void> join_detached(std::shared_ptr<detached_call> shared) { co_await shared->running.join(); }
-
-inline task<void> await_end(detached_call* shared) { co_await shared->ended.wait(); }
 
 /// Returns the text that names a blocked trial and the remedy.
 inline std::string describe_blocked(std::size_t trial) {
@@ -73,9 +66,10 @@ inline task<outcome> timeout_or_abandon(task<outcome> call, duration limit) {
     const auto shared = std::make_shared<detached_call>(here);
     shared->running.spawn(run_detached(shared.get(), timeout(std::move(call), limit)));
     service_host::of(here).spawn(join_detached(shared));
-    const stop_callback<stop_forwarder> forwarding(here.stop, stop_forwarder{shared.get()});
+    const auto forward = [&shared]() noexcept { shared->running.request_stop(); };
+    const stop_callback<decltype(forward)> forwarding(here.stop, forward);
     const duration patience = std::min(limit, duration::max() - abandon_delay) + abandon_delay;
-    co_await shield(timeout(await_end(shared.get()), patience));
+    co_await shield(timeout(shared->ended.wait(), patience));
     if (shared->thrown != nullptr) std::rethrow_exception(shared->thrown);
     co_return std::move(shared->how);
 }

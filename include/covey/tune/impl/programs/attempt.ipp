@@ -169,7 +169,7 @@ private:
             if (wake == clock::time_point::max()) {
                 co_await receive();
             } else {
-                static_cast<void>(co_await when_any(receive(), pause_for(std::max<duration>(wake - start, 1ms))));
+                static_cast<void>(co_await when_any(receive(), schedule_after(std::max<duration>(wake - start, 1ms))));
             }
             const bool has_paused = clock::now() - start >= burst_pause();
             if (m_is_output_over) m_status = co_await m_process->wait();
@@ -191,8 +191,6 @@ private:
             co_return;
         }
     }
-
-    static task<void> pause_for(duration time) { co_await schedule_after(time); }
 
     task<void> receive() {
         const std::optional<std::string> next = co_await m_output->next();
