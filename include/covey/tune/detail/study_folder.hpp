@@ -6,6 +6,7 @@
 #include <filesystem>
 #include <optional>
 #include <span>
+#include <vector>
 
 namespace covey::tune::detail {
 
@@ -25,6 +26,8 @@ inline std::filesystem::path copy_of(const std::filesystem::path& folder) { retu
 
 /// These block. @{
 
+/// Returns the sorted names in a folder, as far as it can be read.
+std::vector<std::filesystem::path> names_in(const std::filesystem::path& folder);
 /// Turns each trial's stored `folder` into an absolute path. It looks beside the study's file, if there is one, and in `folders`.
 void locate_folders(std::span<trial_record> trials, const std::string& study, const std::string& id, std::span<const std::string> folders);
 /// Makes a link lead to a target, unless something other than a link has its name. Returns true if it does.

@@ -68,7 +68,7 @@ private:
     provenance m_history;
     bool m_is_resumed = false;
     std::string m_checkpoints;
-    std::shared_ptr<const void> m_temporary_directory;
+    std::shared_ptr<const std::string> m_temporary_directory;
     std::vector<std::string> m_garbage;
     std::exception_ptr m_failure;
 

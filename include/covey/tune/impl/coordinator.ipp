@@ -13,23 +13,16 @@ namespace covey::tune::detail {
 
 namespace {
 
-class temporary_directory {
-public:
-    temporary_directory() : m_path((std::filesystem::temp_directory_path() / "covey-tune-XXXXXX").string()) {
-        if (::mkdtemp(m_path.data()) == nullptr) throw study_error("tune: cannot create " + m_path + "; set `study` or `checkpoints`");
-    }
-    ~temporary_directory() {
-        std::error_code ignored;
-        std::filesystem::remove_all(m_path, ignored);
-    }
-    temporary_directory(const temporary_directory&) = delete;
-    temporary_directory& operator=(const temporary_directory&) = delete;
-
-    const std::string& path() const noexcept { return m_path; }
-
-private:
-    std::string m_path;
-};
+/// Returns the path of a new directory, which is removed with the last copy.
+std::shared_ptr<const std::string> make_temporary_directory() {
+    std::string path = std::filesystem::temp_directory_path() / "covey-tune-XXXXXX";
+    if (::mkdtemp(path.data()) == nullptr) throw study_error("tune: cannot create " + path + "; set `study` or `checkpoints`");
+    return {new std::string(std::move(path)), [](const std::string* made) {
+                std::error_code ignored;
+                std::filesystem::remove_all(*made, ignored);
+                delete made;
+            }};
+}
 
 job_start this_job() {
     const auto variable = [](const char* name) {
@@ -110,9 +103,8 @@ void coordinator::close() noexcept {
 std::string coordinator::checkpoints(bool create) {
     const std::lock_guard lock(m_mutex);
     if (m_checkpoints.empty() && create) {
-        const auto made = std::make_shared<temporary_directory>();
-        m_checkpoints = made->path();
-        m_temporary_directory = made;
+        m_temporary_directory = make_temporary_directory();
+        m_checkpoints = *m_temporary_directory;
     }
     return m_checkpoints;
 }

@@ -244,7 +244,7 @@ private:
         if (m_shared->with_study([](const study& state) { return state.count(trial_state::running) != 0; })) m_last_progress = now;
         const time_point last = m_last_progress;
         const bool is_impossible = thrown != nullptr && last == never && !m_has_had_workers && has_code(thrown, {errc::no_such_resources});
-        if (is_impossible || (thrown != nullptr && !is_temporary(thrown) && !is_stop(thrown))) {
+        if (is_impossible || (thrown != nullptr && !is_temporary(thrown) && !is_of_type<stopped>(thrown))) {
             m_shared->fail(thrown);
         } else if (now - (last != never ? last : m_start) > launch_timeout) {
             m_shared->fail(std::make_exception_ptr(error(errc::no_such_resources, "tune::run: no trial can start: " + why)));

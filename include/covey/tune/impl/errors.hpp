@@ -21,10 +21,11 @@ inline bool has_code(const std::exception_ptr& thrown, error_set codes) noexcept
     }
 }
 
-inline bool is_stop(const std::exception_ptr& thrown) noexcept {
+template <class Exception>
+bool is_of_type(const std::exception_ptr& thrown) noexcept {
     try {
         std::rethrow_exception(thrown);
-    } catch (const stopped&) {
+    } catch (const Exception&) {
         return true;
     } catch (...) {
         return false;
@@ -39,15 +40,7 @@ inline bool is_loss(const std::exception_ptr& thrown) noexcept {
 
 /// Returns true if the storage has failed, as opposed to one checkpoint being damaged.
 inline bool is_storage_outage(const std::exception_ptr& thrown) noexcept {
-    try {
-        std::rethrow_exception(thrown);
-    } catch (const storage::corrupt&) {
-        return false;
-    } catch (const storage::storage_error&) {
-        return true;
-    } catch (...) {
-        return false;
-    }
+    return is_of_type<storage::storage_error>(thrown) && !is_of_type<storage::corrupt>(thrown);
 }
 
 /// Tells the user something that the table does not show.

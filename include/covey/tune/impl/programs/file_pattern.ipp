@@ -1,6 +1,7 @@
 #pragma once
 
 #include <covey/tune/detail/file_pattern.hpp>
+#include <covey/tune/detail/study_folder.hpp>
 
 #include <algorithm>
 #include <array>
@@ -58,19 +59,17 @@ std::vector<matched_file> match_files(const fs::path& folder, const fs::path& pa
         if (part.empty() || part == ".") continue;
         std::vector<matched_file> inner;
         for (const matched_file& parent : found) {
-            std::error_code failure;
-            for (fs::directory_iterator entry(folder / parent.path, failure), end; !failure && entry != end; entry.increment(failure)) {
-                const std::string name = entry->path().filename().string();
+            for (const fs::path& name : names_in(folder / parent.path)) {
                 std::int64_t step = parent.step;
                 std::error_code ignored;
-                if (matches_name(part, name, step) && (part.find('*') == std::string::npos || !entry->is_symlink(ignored)))
+                if (matches_name(part, name.native(), step) &&
+                    (part.find('*') == std::string::npos || !fs::is_symlink(folder / parent.path / name, ignored)))
                     inner.push_back({parent.path / name, step});
             }
         }
         found = std::move(inner);
     }
     std::erase_if(found, [](const matched_file& each) { return each.path.empty(); });
-    std::sort(found.begin(), found.end(), [](const matched_file& a, const matched_file& b) { return a.path < b.path; });
     return found;
 }
 

@@ -241,15 +241,19 @@ task<results> run_observed(const options& how, const program& what, result_obser
 
 }  // namespace detail
 
+template <class Edit>
+static program edited(program copy, const Edit& edit) {
+    edit(copy.edit_spec());
+    return copy;
+}
+
 program program::with_parameter(std::string name, distribution range) const {
     detail::check_parameter(name, range);
     const bool is_reserved = name == "trial" || name == "seed" || name == "folder" || name == "origin";
     const auto is_same = [&name](const parameter& each) { return each.name == name; };
     detail::require_of_program(!is_reserved && std::none_of(m_spec.space.begin(), m_spec.space.end(), is_same),
                                "{" + name + "} already has a meaning; give the parameter another name");
-    program changed = *this;
-    changed.m_spec.space.push_back({std::move(name), std::move(range)});
-    return changed;
+    return edited(*this, [&](auto& spec) { spec.space.push_back({std::move(name), std::move(range)}); });
 }
 
 program program::with_choice(std::string name, std::vector<alternative> offered, bool is_real) const {
@@ -284,69 +288,49 @@ program program::flag(std::string name, std::string on, std::string off) const {
 
 program program::metric(std::string name) const {
     detail::require_of_program(!name.empty(), "a metric needs a name");
-    program changed = *this;
-    changed.m_spec.metrics.push_back(std::move(name));
-    return changed;
+    return edited(*this, [&](auto& spec) { spec.metrics.push_back(std::move(name)); });
 }
 
 program program::step(std::string name) const {
-    program changed = *this;
-    changed.m_spec.step = std::move(name);
-    return changed;
+    return edited(*this, [&](auto& spec) { spec.step = std::move(name); });
 }
 
 program program::metrics_file(std::string pattern) const {
     detail::require_of_program(detail::is_inner_path(pattern), "metrics_file() needs a relative path within the trial's folder");
-    program changed = *this;
-    changed.m_spec.metrics_file = std::move(pattern);
-    return changed;
+    return edited(*this, [&](auto& spec) { spec.metrics_file = std::move(pattern); });
 }
 
 program program::input(std::string path) const {
     path = std::filesystem::path(path).lexically_normal().string();
     if (path.ends_with('/')) path.pop_back();
     detail::require_of_program(detail::is_inner_path(path) && path != ".", "input() needs a relative path within the working directory");
-    program changed = *this;
-    changed.m_spec.inputs.push_back(std::move(path));
-    return changed;
+    return edited(*this, [&](auto& spec) { spec.inputs.push_back(std::move(path)); });
 }
 
 program program::result_of_best() const {
-    program changed = *this;
-    changed.m_spec.takes_best_checkpoint = true;
-    return changed;
+    return edited(*this, [](auto& spec) { spec.takes_best_checkpoint = true; });
 }
 
 program program::result_of_best_step() const {
-    program changed = *this;
-    changed.m_spec.rules.result = detail::result_step::best;
-    return changed;
+    return edited(*this, [](auto& spec) { spec.rules.result = detail::result_step::best; });
 }
 
 program program::result_of_last_step() const {
-    program changed = *this;
-    changed.m_spec.rules.result = detail::result_step::last;
-    return changed;
+    return edited(*this, [](auto& spec) { spec.rules.result = detail::result_step::last; });
 }
 
 program program::keep_checkpoints(std::uint32_t count) const {
     detail::require_of_program(count != 0, "keep_checkpoints() must keep at least one");
-    program changed = *this;
-    changed.m_spec.kept_checkpoints = count;
-    return changed;
+    return edited(*this, [&](auto& spec) { spec.kept_checkpoints = count; });
 }
 
 program program::pattern(std::string form) const {
-    program changed = *this;
-    changed.m_spec.rules.patterns.push_back(std::move(form));
-    return changed;
+    return edited(*this, [&](auto& spec) { spec.rules.patterns.push_back(std::move(form)); });
 }
 
 program program::select(std::string name, std::string value) const {
     detail::require_of_program(!value.empty(), "select() needs a value");
-    program changed = *this;
-    changed.m_spec.rules.selection.push_back({std::move(name), std::move(value)});
-    return changed;
+    return edited(*this, [&](auto& spec) { spec.rules.selection.push_back({std::move(name), std::move(value)}); });
 }
 
 program program::combine(combination how, std::uint32_t count) const {
@@ -363,18 +347,14 @@ program program::same_metrics() const {
 }
 
 program program::folder(std::string path) const {
-    program changed = *this;
-    changed.m_spec.folder = std::move(path);
-    return changed;
+    return edited(*this, [&](auto& spec) { spec.folder = std::move(path); });
 }
 
 program program::checkpoints(std::string pattern) const {
     const std::filesystem::path path(pattern);
     detail::require_of_program(detail::is_inner_path(path) && !detail::has_step_marker(path.parent_path().string()),
                                "checkpoints() needs a path within the trial's folder, with {step} only in its last part");
-    program changed = *this;
-    changed.m_spec.checkpoints = std::move(pattern);
-    return changed;
+    return edited(*this, [&](auto& spec) { spec.checkpoints = std::move(pattern); });
 }
 
 task<results> run(const options& how, const program& what) { return detail::run_observed(how, what, {}); }

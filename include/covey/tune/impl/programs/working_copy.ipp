@@ -78,7 +78,7 @@ public:
         std::error_code ignored;
         m_origin = fs::weakly_canonical(origin, ignored);
         std::vector<listing> entries;
-        for (const fs::path& name : names_in({})) add(name, entries.emplace_back());
+        for (const fs::path& name : names_in(m_origin)) add(name, entries.emplace_back());
         std::stable_sort(entries.begin(), entries.end(), [](const listing& a, const listing& b) { return a.load() < b.load(); });
         for (const listing& each : entries) {
             if (m_taken.load(each.files.size(), each.bytes) > 1) {
@@ -104,15 +104,6 @@ public:
     }
 
 private:
-    std::vector<fs::path> names_in(const fs::path& folder) const {
-        std::vector<fs::path> names;
-        std::error_code failure;
-        for (fs::directory_iterator each(m_origin / folder, failure), end; !failure && each != end; each.increment(failure))
-            names.push_back(each->path().filename());
-        std::sort(names.begin(), names.end());
-        return names;
-    }
-
     /// Stops beyond the limits.
     void add(const fs::path& path, listing& to) const {
         const std::optional<working_file> found = to.load() > 1 ? std::nullopt : classify(path);
@@ -120,7 +111,7 @@ private:
         to.files.push_back(*found);
         to.bytes += found->size;
         if (found->kind != form::directory) return;
-        for (const fs::path& name : names_in(path)) add(path / name, to);
+        for (const fs::path& name : names_in(m_origin / path)) add(path / name, to);
     }
 
     std::optional<working_file> classify(const fs::path& path) const {

@@ -15,13 +15,6 @@ namespace {
 
 namespace fs = std::filesystem;
 
-std::vector<fs::path> entries_of(const fs::path& folder) {
-    std::vector<fs::path> found;
-    std::error_code failure;
-    for (fs::directory_iterator each(folder, failure), end; !failure && each != end; each.increment(failure)) found.push_back(each->path());
-    return found;
-}
-
 /// The study's file may have been renamed, so any default folder beside it may have its trials.
 std::vector<fs::path> possible_folders(const std::string& study, std::span<const std::string> stored) {
     const fs::path home = study.empty() ? fs::path() : fs::absolute(study).parent_path();
@@ -34,8 +27,8 @@ std::vector<fs::path> possible_folders(const std::string& study, std::span<const
     for (const std::string& each : stored) add(home / each);
     if (study.empty()) return all;
     add(fs::absolute(study + ".trials"));
-    for (const fs::path& each : entries_of(home)) {
-        if (each.extension() == ".trials") add(each);
+    for (const fs::path& each : names_in(home)) {
+        if (each.extension() == ".trials") add(home / each);
     }
     return all;
 }
@@ -47,6 +40,15 @@ std::optional<fs::path> find_in(const fs::path& root, const std::string& id, con
 }
 
 }  // namespace
+
+std::vector<fs::path> names_in(const fs::path& folder) {
+    std::vector<fs::path> names;
+    std::error_code failure;
+    for (fs::directory_iterator each(folder, failure), end; !failure && each != end; each.increment(failure))
+        names.push_back(each->path().filename());
+    std::sort(names.begin(), names.end());
+    return names;
+}
 
 void locate_folders(std::span<trial_record> trials, const std::string& study, const std::string& id, std::span<const std::string> folders) {
     const std::vector<fs::path> roots = possible_folders(study, folders);
@@ -69,13 +71,13 @@ bool set_link(const fs::path& link, const fs::path& target) {
 }
 
 void remove_links(const fs::path& folder, const std::string& id) {
-    for (const fs::path& each : entries_of(folder)) {
+    for (const fs::path& each : names_in(folder)) {
         std::error_code ignored;
-        const std::string target = fs::read_symlink(each, ignored).string(), name = each.filename().string();
+        const std::string target = fs::read_symlink(folder / each, ignored).string(), name = each.string();
         const bool has_best_name = name == "best" || name == "best" + fs::path(target).extension().string();
         const bool is_best = has_best_name && target.find("trial-") != std::string::npos;
         const bool is_of_other = target.starts_with("study-") && !target.starts_with(study_folder_name(id) + "/");
-        if (is_best || (is_of_other && (name.starts_with("trial-") || name == "report.html"))) fs::remove(each, ignored);
+        if (is_best || (is_of_other && (name.starts_with("trial-") || name == "report.html"))) fs::remove(folder / name, ignored);
     }
 }
 

@@ -14,7 +14,7 @@ namespace covey::tune::detail {
 
 namespace {
 
-std::vector<std::string> cells_of(const trial_record& trial, const std::vector<std::string_view>& names) {
+std::vector<std::string> cells_of(const trial_record& trial, const std::vector<std::string>& names) {
     std::string values = std::isnan(trial.value()) ? "" : format_number(trial.value(), 6);
     for (std::size_t i = 1; i < trial.values.size(); ++i) values.append(", ").append(format_number(trial.values[i], 6));
     std::vector<std::string> cells{std::to_string(trial.number), std::string(to_string(trial.state)), std::move(values),
@@ -60,12 +60,8 @@ table_contents table_contents::of(const study& shown) {
 
 std::vector<std::string> format_table(const table_contents& contents, std::size_t columns) {
     constexpr std::size_t max_names = 12;
-    std::vector<std::string_view> names;
-    for (const trial_record& trial : contents.rows) {
-        for (const parameter& each : trial.parameters) {
-            if (names.size() < max_names && std::find(names.begin(), names.end(), each.name) == names.end()) names.emplace_back(each.name);
-        }
-    }
+    std::vector<std::string> names = parameter_names(contents.rows);
+    names.resize(std::min(names.size(), max_names));
     const std::string first = contents.metrics.empty() ? "value" : contents.metrics.front();
     std::string metrics = first;
     for (std::size_t i = 1; i < contents.metrics.size(); ++i) metrics.append(", ").append(contents.metrics[i]);
