@@ -1,6 +1,5 @@
 // What a restart must not change: failures that were caught, the directory, and what a class serializes.
 #include <covey/durable.hpp>
-#include <covey/durable/type_names.hpp>
 
 #include <call/support.hpp>
 #include <cluster/process.hpp>
@@ -141,7 +140,7 @@ TEST_CASE_METHOD(fixture, "a caught failure and the order within a serialize fun
     CHECK_THROWS_WITH(run(open_as_first_build<1>(location)), Contains("in another order"));
     CHECK_THROWS_WITH(run(open_as_first_build<2>(location)), Contains("another type at position 1"));
     CHECK_THAT(std::string(covey::storage::field_names<std::vector<point>>()), Contains(" y 0\n") && Contains(" across 1\n"));
-    CHECK(durable::type_names<point>().empty());
+    CHECK(covey::storage::declared_names<point>().empty());
 }
 
 TEST_CASE("state, workflows, collections and volumes refuse a directory that another peer does not share", "[waits]") {

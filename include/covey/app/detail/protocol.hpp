@@ -2,7 +2,7 @@
 #pragma once
 
 #include <covey/app/options.hpp>
-#include <covey/durable/type_names.hpp>
+#include <covey/storage/field_names.hpp>
 #include <covey/task/task.hpp>
 #include <covey/util/hex.hpp>
 #include <covey/wire/json.hpp>
@@ -30,7 +30,7 @@ template <class R, class... Args>
 std::string types_of() {
     using value = std::conditional_t<std::is_void_v<R>, std::monostate, std::decay_t<R>>;
     const std::uint64_t schema = wire::signature_schema<value, Args...>();
-    const std::string_view names = durable::type_names<value, std::decay_t<Args>...>();
+    const std::string_view names = storage::declared_names<value, std::decay_t<Args>...>();
     return util::to_hex(names.empty() ? schema : hash_combine(schema, fnv1a(names)));
 }
 

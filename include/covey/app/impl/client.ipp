@@ -81,14 +81,12 @@ public:
 
 private:
     std::vector<app_address> addresses() const {
-        std::vector<std::string> all = m_options.addresses.empty() ? listed_addresses(m_app) : words_of(std::string(m_options.addresses));
-        // Not std::stable_partition, whose code in libstdc++ 12 makes Clang 19 warn.
-        std::vector<app_address> ordered, failed;
-        for (const std::string& each : all) {
-            const app_address address = app_address::parse(each, m_options.ca_file);
-            (recent_failures().contains(address.authority) ? failed : ordered).push_back(address);
-        }
-        ordered.insert(ordered.end(), failed.begin(), failed.end());
+        const std::vector<std::string> all =
+            m_options.addresses.empty() ? listed_addresses(m_app) : words_of(std::string(m_options.addresses));
+        std::vector<app_address> ordered;
+        ordered.reserve(all.size());
+        for (const std::string& each : all) ordered.push_back(app_address::parse(each, m_options.ca_file));
+        std::ranges::stable_partition(ordered, [](const app_address& each) { return !recent_failures().contains(each.authority); });
         return ordered;
     }
 

@@ -74,9 +74,7 @@ public:
             batch.final_observations.insert(batch.final_observations.end(), rows.begin(), rows.end());
 
         // Ordered by environment, episodes do not depend on how the environments are divided among runners.
-        std::vector<std::vector<episode>> episodes(m_slots.size());
-        for (const episode& each : std::exchange(batch.episodes, {})) episodes[each.environment - m_first].push_back(each);
-        for (const std::vector<episode>& some : episodes) batch.episodes.insert(batch.episodes.end(), some.begin(), some.end());
+        std::ranges::stable_sort(batch.episodes, {}, &episode::environment);
         return batch;
     }
 

@@ -102,12 +102,11 @@ inline std::uint32_t worker_threads(const task_context& here) {
 
 /// A pool would wait for ever for instances that cannot all run at once.
 inline std::uint32_t count_instances(const task_context& here, const runner_options& options) {
-    call_options needs;
-    needs.gpus = options.gpus;
-    needs.cores = options.cores;
-    needs.memory_mib = options.memory_mib;
-    needs.resources = options.resources;
-    needs.where = options.where;
+    const call_options needs{.gpus = options.gpus,
+                             .cores = options.cores,
+                             .memory_mib = options.memory_mib,
+                             .resources = options.resources,
+                             .where = options.where};
     const std::size_t capacity = service_host::of(here).calls().places_for(needs);
     const bool is_limited = capacity != 0;
     if (is_limited && options.instances > capacity) {

@@ -143,9 +143,8 @@ COVEY_INLINE task<std::vector<saved_checkpoint>> list_checkpoints(storage::store
     co_return complete;
 }
 
-namespace detail {
-
-inline task<saved_checkpoint> find_best(storage::store from, std::optional<bool> wants_highest) {
+COVEY_INLINE task<saved_checkpoint> best_checkpoint(storage::store from, std::optional<bool> maximize) {
+    using namespace detail;
     const std::vector<saved_checkpoint> all = co_await list_checkpoints(from);
     std::vector<checkpoint_folder> scores;
     scores.reserve(all.size());
@@ -157,24 +156,18 @@ inline task<saved_checkpoint> find_best(storage::store from, std::optional<bool>
     }
     if (rank_by_score(scores, false).empty()) co_return saved_checkpoint();
     const std::string lead = "best_checkpoint: the checkpoints in " + from.location();
-    if (!wants_highest && directions.size() != 1) {
+    if (!maximize && directions.size() != 1) {
         throw error(errc::bad_argument, lead + (directions.empty() ? " do not say" : " disagree on") +
                                             " whether a higher score is better; pass true or false as the second argument");
     }
-    const bool maximize = wants_highest ? *wants_highest : *directions.begin();
-    std::vector<std::size_t> order = rank_by_score(scores, maximize);
-    std::erase_if(order, [&](std::size_t i) { return scores[i].ranked && scores[i].ranked->maximize != maximize; });
+    const bool wants_highest = maximize ? *maximize : *directions.begin();
+    std::vector<std::size_t> order = rank_by_score(scores, wants_highest);
+    std::erase_if(order, [&](std::size_t i) { return scores[i].ranked && scores[i].ranked->maximize != wants_highest; });
     if (order.empty()) {
-        throw error(errc::bad_argument, lead + " were kept for their " + (maximize ? "lowest" : "highest") +
+        throw error(errc::bad_argument, lead + " were kept for their " + (wants_highest ? "lowest" : "highest") +
                                             " scores, so the best may be gone; choose among those of list_checkpoints");
     }
     co_return all[order.front()];
-}
-
-}  // namespace detail
-
-COVEY_INLINE task<saved_checkpoint> best_checkpoint(storage::store from, std::optional<bool> maximize) {
-    return detail::find_best(std::move(from), maximize);
 }
 
 }  // namespace covey::train

@@ -10,26 +10,11 @@ namespace covey::storage::detail::s3 {
 namespace {
 
 /// The locations at which this process has seen a server refuse a conditional write. Each call that takes a store reopens it.
-class probed_locations {
-public:
-    static probed_locations& get() {
-        static auto* const all = new probed_locations();  // blocking threads may outlive static objects
-        return *all;
-    }
-    bool contains(const std::string& url) {
-        const std::lock_guard lock(m_mutex);
-        return m_urls.contains(url);
-    }
-    void add(const std::string& url) {
-        constexpr std::size_t max_urls = 1024;
-        const std::lock_guard lock(m_mutex);
-        if (m_urls.size() >= max_urls) m_urls.clear();
-        m_urls.insert(url);
-    }
+struct probed_locations {
+    static constexpr std::size_t max_urls = 1024;
 
-private:
-    std::mutex m_mutex;
-    std::set<std::string> m_urls;
+    std::mutex mutex;  // guards `urls`
+    std::set<std::string> urls;
 };
 
 class bucket_backend final : public backend {
@@ -135,7 +120,8 @@ private:
     /// Some servers ignore the condition and overwrite. This creates an object of its own twice, and expects a refusal.
     void require_conditional_writes(const std::string& action) {
         const std::string probed = m_client.bucket_url(action) + url_of({});
-        if (probed_locations::get().contains(probed)) return;
+        static auto* const known = new probed_locations();  // blocking threads may outlive static objects
+        if (const std::lock_guard lock(known->mutex); known->urls.contains(probed)) return;
         const std::string url = url_of(unused_key());
         const request upload{.verb = method::put, .url = url, .headers = {"If-None-Match: *"}, .body = as_bytes_view("probe")};
         response reply = m_client.send(upload, action);
@@ -147,7 +133,9 @@ private:
                                 ": the server does not honour \"If-None-Match: *\" on writes, so writers would overwrite each other; "
                                 "use a server with conditional writes, or a shared directory");
         }
-        probed_locations::get().add(probed);
+        const std::lock_guard lock(known->mutex);
+        if (known->urls.size() >= probed_locations::max_urls) known->urls.clear();
+        known->urls.insert(probed);
     }
 
     response inspect(const std::string& key, const std::string& action) {

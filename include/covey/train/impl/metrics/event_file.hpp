@@ -6,9 +6,8 @@
 #include <covey/train/impl/metrics/files.hpp>
 #include <covey/train/impl/metrics/history.hpp>
 
-#include <dirent.h>
-
 #include <algorithm>
+#include <filesystem>
 #include <map>
 #include <memory>
 #include <optional>
@@ -46,12 +45,9 @@ private:
     /// TensorBoard reads files in the order of their names, so the new one must come last whatever the clock says.
     std::string next_path(double time) const {
         constexpr std::string_view prefix = "events.out.tfevents.";
-        const auto close = [](DIR* directory) { ::closedir(directory); };
-        const std::unique_ptr<DIR, decltype(close)> directory(::opendir(m_directory.c_str()), close);
-        if (directory == nullptr) throw_file_error("list", m_directory);
         auto stamp = std::max<std::int64_t>(static_cast<std::int64_t>(time), 1'000'000'000);
-        while (const dirent* const entry = ::readdir(directory.get())) {
-            const std::string_view name = entry->d_name;
+        for (const std::filesystem::directory_entry& entry : std::filesystem::directory_iterator(m_directory)) {
+            const std::string name = entry.path().filename();
             std::int64_t taken = 0;
             if (name.starts_with(prefix) && parse_number(name.substr(prefix.size(), 10), taken)) stamp = std::max(stamp, taken + 1);
         }

@@ -21,14 +21,6 @@ namespace covey::train::detail {
     throw basic_error<std::system_error>(code, std::generic_category(), std::string("metrics: cannot ") + verb + " " + path);
 }
 
-inline void make_directories(const std::string& path) {
-    for (std::size_t end = 0; end != path.npos;) {
-        end = path.find('/', end + 1);
-        const std::string part = path.substr(0, end);
-        if (::access(part.c_str(), F_OK) != 0 && ::mkdir(part.c_str(), 0777) != 0 && errno != EEXIST) throw_file_error("create", part);
-    }
-}
-
 /// A file that is created if necessary and grows by whole records.
 class append_file {
 public:

@@ -6,6 +6,7 @@
 
 #include <algorithm>
 #include <exception>
+#include <filesystem>
 #include <mutex>
 #include <set>
 #include <utility>
@@ -84,11 +85,11 @@ public:
         if (options.directory.find("://") != std::string_view::npos || options.directory.find('\0') != std::string_view::npos) {
             throw error(errc::bad_argument, "metrics_options::directory must be a path in the file system, not a URI");
         }
-        m_directory = options.directory;
-        detail::make_directories(m_directory);
-        const std::unique_ptr<char, void (*)(void*)> absolute(::realpath(m_directory.c_str(), nullptr), &std::free);
-        if (absolute == nullptr) detail::throw_file_error("open", m_directory);
-        m_directory = absolute.get();
+        const std::string given(options.directory);
+        std::error_code failure;
+        std::filesystem::create_directories(given, failure);
+        if (!failure) m_directory = std::filesystem::canonical(given, failure);
+        if (failure) detail::throw_file_error("create", given, failure.value());
         m_history.emplace(m_directory + "/metrics.csv");
         m_events.emplace(m_directory, *m_history);
         for (const auto& entry : m_history->all()) m_names.insert(entry.first);
