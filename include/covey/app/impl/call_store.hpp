@@ -43,8 +43,7 @@ public:
     task<bool> has_ended(const std::string& key) const { return m_blobs.exists("outcomes/" + key); }
 
     task<bool> contains(std::string key) const {
-        const bool is_pending = co_await m_blobs.exists("pending/" + key);
-        if (is_pending) co_return true;
+        if (co_await m_blobs.exists("pending/" + key)) co_return true;
         co_return co_await has_ended(key);
     }
 

@@ -85,8 +85,8 @@ private:
         invocation what = *given;
         static_cast<void>(m_functions.prepare(what));
         if (m_runner->is_full()) {
-            const bool is_repeated = co_await m_runner->store().contains(key);
-            if (!is_repeated) throw http::status_error(too_many, "too many unfinished calls (max_pending); retry later");
+            if (!co_await m_runner->store().contains(key))
+                throw http::status_error(too_many, "too many unfinished calls (max_pending); retry later");
         }
         const std::string identity = co_await m_runner->store().identity();
         const bool is_new = co_await m_runner->store().add(key, &what);
@@ -101,8 +101,8 @@ private:
             throw http::status_error(no_storage,
                                      "this call is in other storage than this replica's; give all daemons one shared `--storage`");
         }
-        const bool is_known = co_await m_runner->store().contains(handle.substr(identity_digits));
-        if (!is_known) throw http::status_error(no_call, "there is no such call, or its result has expired");
+        if (!co_await m_runner->store().contains(handle.substr(identity_digits)))
+            throw http::status_error(no_call, "there is no such call, or its result has expired");
         const bool has_ended = co_await m_runner->store().has_ended(handle.substr(identity_digits));
         co_return json(has_ended);
     }

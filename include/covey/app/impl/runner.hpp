@@ -241,8 +241,7 @@ private:
     }
 
     task<void> execute(std::string key, task<json> work, json* ended) {
-        const bool has_ended = co_await m_store.has_ended(key);
-        if (!has_ended) *ended = co_await std::move(work);
+        if (!co_await m_store.has_ended(key)) *ended = co_await std::move(work);
     }
 
     /// Returns when the call was cancelled, or has ended elsewhere.
@@ -262,8 +261,7 @@ private:
     task<void> conclude(std::string key, std::uint64_t attempt, json ended, bool is_stopping) {
         const int status = ended.is_null() ? 0 : ended["status"].get<int>();
         const bool is_final_failure = status != 0 && !is_stopping && (status != 503 || attempt == m_options.max_attempts);
-        const bool has_ended = co_await m_store.has_ended(key);
-        if (has_ended) {
+        if (co_await m_store.has_ended(key)) {
             co_await m_store.remove_pending(key);
         } else if (status == 200 || is_final_failure) {
             co_await m_store.finish(key, std::move(ended));

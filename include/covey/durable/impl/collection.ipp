@@ -92,8 +92,7 @@ public:
     task<reply> serve(request asked) const {
         if (!m_sees_storage) {
             // On a machine that does not share the directory, the collection would silently begin again.
-            const bool exists = co_await m_store.exists(schema_key);
-            if (!exists)
+            if (!co_await m_store.exists(schema_key))
                 throw storage::storage_error(m_store.location() + " does not exist on this peer: use storage that all peers share");
             m_sees_storage = true;
         }
@@ -153,16 +152,13 @@ task<reply> collection::send_by_value(collection self, request asked, canonicali
     request lookup{.what = operation::get, .key = asked.key};
     if (std::string key = of_keys != nullptr ? of_keys(asked.key) : asked.key; key != asked.key) {
         // Earlier versions stored a key as it was encoded.
-        task<reply> reading = self.call(lookup);
-        const reply as_encoded = co_await std::move(reading);
+        const reply as_encoded = co_await self.call(lookup);
         if (!as_encoded.ok) asked.key = lookup.key = std::move(key);
     }
     for (int attempt = 0; attempt < exchange_attempts; ++attempt) {
-        task<reply> sending = self.call(asked);
-        reply given = co_await std::move(sending);
+        reply given = co_await self.call(asked);
         if (given.ok || !asked.expected || of_values == nullptr) co_return given;
-        task<reply> reading = self.call(lookup);
-        reply stored = co_await std::move(reading);
+        reply stored = co_await self.call(lookup);
         if (!stored.ok || of_values(stored.values.at(0)) != of_values(*asked.expected)) co_return given;
         asked.expected = std::move(stored.values[0]);
     }
@@ -216,12 +212,10 @@ task<reply> pop_from(collection queue, duration hidden_for, bool waits) {
     for (;;) {
         // A pop that has begun hides an item, so its reply must reach the caller.
         co_await claim_result();
-        task<reply> popping = shield(queue.call(pop), pop_grace);
-        reply given = co_await std::move(popping);
+        reply given = co_await shield(queue.call(pop), pop_grace);
         if (given.ok || !waits) co_return given;
         co_await withdraw_claim();
-        task<reply> waiting = queue.call(wait);
-        co_await std::move(waiting);
+        co_await queue.call(wait);
     }
 }
 

@@ -45,8 +45,7 @@ storage::store root_of(const std::string& location) {
 /// Returns nothing if this peer sees the probe, and otherwise where it has looked.
 task<std::string> find_probe(std::string location, std::string key) {
     const storage::store root = root_of(location);
-    const bool exists = co_await root.exists(key);
-    if (exists) co_return std::string();
+    if (co_await root.exists(key)) co_return std::string();
     std::array<char, 256> host{};
     ::gethostname(host.data(), host.size() - 1);
     co_return root.location() + " on " + host.data();

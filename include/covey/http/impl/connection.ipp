@@ -219,8 +219,7 @@ COVEY_INLINE void connection::expand(exchange& current) {
 COVEY_INLINE task<std::optional<response>> connection::produce(exchange* current) {
     if (m_stop.stop_requested()) throw stopped{};
     if (current->coding != content_coding::identity && current->offload_slots != nullptr) {
-        task<void> expanding = offload(current, [this, current] { expand(*current); });
-        co_await std::move(expanding);
+        co_await offload(current, [this, current] { expand(*current); });
     } else if (current->coding != content_coding::identity) {
         expand(*current);
     }
@@ -248,8 +247,7 @@ COVEY_INLINE task<void> connection::send_events(const exchange* current, stream<
         if (!item) co_return;
         std::string encoded;
         if (must_offload(*current, item->data)) {
-            task<void> encoding = offload(current, [&] { encoded = encode_unchanged(*item); });
-            co_await std::move(encoding);
+            co_await offload(current, [&] { encoded = encode_unchanged(*item); });
         } else {
             encoded = encode_unchanged(*item);
         }

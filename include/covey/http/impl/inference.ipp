@@ -192,16 +192,14 @@ inline task<response> infer(const model* served, exchange* current) {
     inference_call call(served->info);
     tensors inputs;
     if (must_offload(*current, current->message.body)) {
-        task<void> decoding = offload(current, [&] { inputs = call.read(*current); });
-        co_await std::move(decoding);
+        co_await offload(current, [&] { inputs = call.read(*current); });
     } else {
         inputs = call.read(*current);
     }
     const tensors outputs = co_await served->infer(std::move(inputs));
     if (!must_offload(*current, outputs)) co_return call.write(outputs);
     response answer;
-    task<void> encoding = offload(current, [&] { answer = call.write(outputs); });
-    co_await std::move(encoding);
+    co_await offload(current, [&] { answer = call.write(outputs); });
     co_return std::move(answer);
 }
 
@@ -226,8 +224,7 @@ inline stream<server_event> generate_text(const model* served, exchange* current
     generate_request asked;
     stream<std::string> tokens;
     if (must_offload(*current, current->message.body)) {
-        task<void> decoding = offload(current, [&] { tokens = read_generation(*served, *current, asked); });
-        co_await std::move(decoding);
+        co_await offload(current, [&] { tokens = read_generation(*served, *current, asked); });
     } else {
         tokens = read_generation(*served, *current, asked);
     }
@@ -245,8 +242,7 @@ inline stream<server_event> generate_text(const model* served, exchange* current
         text.erase(0, length);
         server_event piece;
         if (must_offload(*current, answer)) {
-            task<void> encoding = offload(current, [&] { piece.data = event_text(answer); });
-            co_await std::move(encoding);
+            co_await offload(current, [&] { piece.data = event_text(answer); });
         } else {
             piece.data = event_text(answer);
         }

@@ -136,8 +136,7 @@ std::string name_of(const command_spec& spec) { return spec.arguments.empty() ? 
 task<std::shared_ptr<link>> start_here(child_order what, std::shared_ptr<child>* started) {
     std::string name = util::printable(what.wanted.arguments.front(), 200);
     const std::uint64_t max_output = what.spec.max_output;
-    task<std::shared_ptr<child>> starting = child::start(std::move(what));
-    std::shared_ptr<child> running = co_await on_io_thread(std::move(starting));
+    std::shared_ptr<child> running = co_await on_io_thread(child::start(std::move(what)));
     if (started != nullptr) *started = running;
     co_return std::make_shared<local_link>(std::move(running), std::move(name), max_output);
 }
@@ -172,22 +171,18 @@ task<command_result> process::run(command what) {
 
 task<command_result> process::try_run(command what) {
     using namespace detail::processes;
-    task<child_order> preparing = prepare_launch(what.spec());
-    child_order prepared = co_await std::move(preparing);
+    child_order prepared = co_await prepare_launch(what.spec());
     run_permit permit;
     co_await permit.acquire();
-    auto starting = start_here(std::move(prepared));
-    auto running = co_await std::move(starting);
+    auto running = co_await start_here(std::move(prepared));
     co_return co_await run_to_end(std::move(running));
 }
 
 task<process> process::start(command what) {
     using namespace detail::processes;
-    task<child_order> preparing = prepare_launch(what.spec());
-    child_order prepared = co_await std::move(preparing);
+    child_order prepared = co_await prepare_launch(what.spec());
     prepared.has_open_input = true;
-    auto starting = start_here(std::move(prepared));
-    auto running = co_await std::move(starting);
+    auto running = co_await start_here(std::move(prepared));
     co_return process(std::move(running));
 }
 

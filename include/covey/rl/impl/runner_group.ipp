@@ -126,8 +126,7 @@ task<runner_reply> runner_group::call(shard* target, runner_request request) {
             if (number > 2) co_await schedule_after(std::chrono::milliseconds(250 << (number - 3)));
             // A failed call through the pool makes it replace the instance at once.
             if (number > 1) co_await m_pool.call_with<&runner::ping>({.idempotent = true});
-            task<runner_reply> running = attempt(target, request);
-            runner_reply reply = co_await std::move(running);
+            runner_reply reply = co_await attempt(target, request);
             const std::lock_guard lock(m_mutex);
             m_statistics.policy_loads += reply.has_loaded_policy ? 1 : 0;
             m_statistics.steps += reply.batch.size();
@@ -147,9 +146,7 @@ task<runner_reply> runner_group::call(shard* target, runner_request request) {
 
 task<runner_reply> runner_group::locked_call(shard* target, runner_request request) {
     const async_mutex::guard lock = co_await target->mutex.lock();
-    task<runner_reply> running = call(target, std::move(request));
-    runner_reply reply = co_await std::move(running);
-    co_return reply;
+    co_return co_await call(target, std::move(request));
 }
 
 void runner_group::advance(shard& target, const runner_reply& reply) const {
@@ -174,8 +171,7 @@ task<rollout> runner_group::sample(std::size_t shard_index, std::uint32_t steps)
     shard& target = m_shards[shard_index];
     const async_mutex::guard lock = co_await target.mutex.lock();
     const version current = co_await latest();
-    task<runner_reply> running = call(&target, {.weights = current.weights, .steps = steps});
-    runner_reply reply = co_await std::move(running);
+    runner_reply reply = co_await call(&target, {.weights = current.weights, .steps = steps});
     advance(target, reply);
     reply.batch.version = current.number;
     co_return std::move(reply.batch);

@@ -108,10 +108,7 @@ task<Result> run(request arguments, Result (request::*operation)() const) {
 
 }  // namespace
 
-task<void> appender::append(bytes_view value) {
-    task<bool> appending = run(value, std::string());
-    co_await std::move(appending);
-}
+task<void> appender::append(bytes_view value) { co_await run(value, std::string()); }
 
 task<bool> appender::append_before(bytes_view value, std::string_view fence) {
     std::string key = m_prefix + std::string(fence);

@@ -169,8 +169,7 @@ task<bool> journal::write(flush_plan* plan) {
         co_return !is_taken;
     }
     if (plan->slot % takeover_check_period == 0) {
-        const bool must_stop = co_await is_asked_to_stop(m_io.get(), plan->writer);
-        if (must_stop) co_return false;
+        if (co_await is_asked_to_stop(m_io.get(), plan->writer)) co_return false;
     }
     if (plan->wants_tail) {
         try {

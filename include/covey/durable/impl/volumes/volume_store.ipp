@@ -89,8 +89,7 @@ void volume_store::advance(version_chain chain, std::uint64_t version) {
 }
 
 task<void> volume_store::refresh() {
-    const bool is_deleting = co_await m_store.exists(deleting_key);
-    if (is_deleting)
+    if (co_await m_store.exists(deleting_key))
         throw storage::storage_error(m_store.location() + " is being deleted; if that was interrupted, run `peerd volume remove` again");
     for (std::uint64_t present = m_version, pruned = 0;; pruned = present) {
         for (std::uint64_t stride = 1; stride != 0;) {
@@ -119,8 +118,7 @@ task<bool> volume_store::is_unfinished() const {
 }
 
 task<void> volume_store::require_finished() const {
-    const bool is_incomplete = co_await is_unfinished();
-    if (is_incomplete)
+    if (co_await is_unfinished())
         throw storage::storage_error(m_store.location() +
                                      " is incomplete: its first upload is still running or was interrupted; repeat `peerd volume put`, "
                                      "or remove the volume");
@@ -161,8 +159,8 @@ bool volume_store::has_safe_chunks(const file_changes& changes) const {
 /// Returns false if another commit took the version.
 task<bool> volume_store::publish(const file_changes* changes, const std::function<void(manifest&)>* edit) {
     if (m_version != 0) {
-        const bool exists = co_await m_store.exists(numbered_key(version_prefix, m_version));
-        if (!exists) throw storage::storage_error("cannot commit to " + m_store.location() + ": the volume has been deleted");
+        if (!co_await m_store.exists(numbered_key(version_prefix, m_version)))
+            throw storage::storage_error("cannot commit to " + m_store.location() + ": the volume has been deleted");
     }
     const auto now = std::chrono::duration_cast<std::chrono::milliseconds>(simulated_system::wall_clock());
     const version_note note{now.count(), m_writer.by, changes->size() - changes->count("")};

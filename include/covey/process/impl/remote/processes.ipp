@@ -79,12 +79,10 @@ task<command_result> run_for_caller(context& call, command what) {
 // NOLINTNEXTLINE(cppcoreguidelines-avoid-reference-coroutine-parameters): a context outlives its function
 task<actor<process_actor>> start_for_caller(context& call, command what) {
     require_member(call);
-    task<child_order> preparing = prepare_launch(what.spec());
-    child_order prepared = co_await std::move(preparing);
+    child_order prepared = co_await prepare_launch(what.spec());
     prepared.has_open_input = true;
     std::shared_ptr<child> started;
-    auto starting = start_here(std::move(prepared), &started);
-    const std::shared_ptr<link> running = co_await std::move(starting);
+    const std::shared_ptr<link> running = co_await start_here(std::move(prepared), &started);
     const task_context& here = co_await get_context();
     hold_until_end(here, call.resources(), started);
     co_return co_await share_link(call.self(), running);

@@ -37,8 +37,7 @@ task<T> holding([[maybe_unused]] actor<sandbox_actor> there, task<T> work) {
 // NOLINTNEXTLINE(cppcoreguidelines-avoid-reference-coroutine-parameters): a context outlives its function
 task<sandbox> create_for_caller(context& call, image environment, box_settings settings) {
     require_member(call);
-    task<std::shared_ptr<box>> creating = box::create(std::move(environment), std::move(settings));
-    const std::shared_ptr<box> created = co_await std::move(creating);
+    const std::shared_ptr<box> created = co_await box::create(std::move(environment), std::move(settings));
     const auto stop = [created](box*) { kill_in_background(created->runtime()); };
     const handover<box> offer(std::shared_ptr<box>(created.get(), stop));
     const task_context& here = co_await get_context();
@@ -57,8 +56,7 @@ task<actor<process_actor>> sandbox_actor::start(context& call, command what, boo
     prepared.wanted.fixed.what = transfer.what;
     prepared.wanted.fixed.file_mode = transfer.mode;
     prepared.wanted.fixed.file_bytes = transfer.bytes;
-    auto starting = start_here(std::move(prepared));
-    const std::shared_ptr<link> running = co_await std::move(starting);
+    const std::shared_ptr<link> running = co_await start_here(std::move(prepared));
     co_return co_await share_link(call.self(), running);
 }
 
@@ -78,8 +76,7 @@ task<end_reason> sandbox_actor::end(context& call, ending how) {
 
 task<std::shared_ptr<link>> start_inside(actor<sandbox_actor> there, command what, bool is_streamed, file_transfer transfer) {
     check_for_sandbox(what.spec());
-    auto starting = there.call<&sandbox_actor::start>(what, is_streamed, transfer);
-    actor<process_actor> started = co_await std::move(starting);
+    actor<process_actor> started = co_await there.call<&sandbox_actor::start>(what, is_streamed, transfer);
     co_return link_to(std::move(started), what.spec());
 }
 

@@ -32,8 +32,7 @@ task<std::string> finish_transfer(std::shared_ptr<link> running, const char* ver
 }
 
 task<std::string> transfer_whole(actor<sandbox_actor> there, command what, file_transfer transfer) {
-    auto starting = start_inside(there, std::move(what), false, transfer);
-    const std::shared_ptr<link> running = co_await std::move(starting);
+    const std::shared_ptr<link> running = co_await start_inside(there, std::move(what), false, transfer);
     co_return co_await finish_transfer(running, transfer.what == action::read_file ? "read" : "write");
 }
 
@@ -50,8 +49,7 @@ task<void> upload_file(actor<sandbox_actor> there, std::string local_path, std::
     co_await blocking(open);
     const file_transfer transfer{action::write_file, (status.st_mode & S_IXUSR) != 0 ? executable_mode : plain_mode,
                                  static_cast<std::uint64_t>(status.st_size)};
-    auto starting = start_inside(there, transfer_of(path), true, transfer);
-    const std::shared_ptr<link> running = co_await std::move(starting);
+    const std::shared_ptr<link> running = co_await start_inside(there, transfer_of(path), true, transfer);
     const auto read_piece = [&] {
         std::string piece(std::min<std::size_t>(transfer.bytes + 1, 1 << 20), '\0');
         const std::int64_t size = util::read_all(file.get(), std::as_writable_bytes(std::span(piece)));
@@ -102,8 +100,7 @@ task<void> download_file(actor<sandbox_actor> there, std::string path, std::stri
     try {
         const auto create = [&] { file.emplace(local_path); };
         co_await blocking(create);
-        auto starting = start_inside(there, transfer_of(path), true, {.what = action::read_file});
-        const std::shared_ptr<link> running = co_await std::move(starting);
+        const std::shared_ptr<link> running = co_await start_inside(there, transfer_of(path), true, {.what = action::read_file});
         const auto append = [&] { file->write(piece); };
         for (std::uint64_t total = 0;;) {
             piece = co_await running->read(false);

@@ -85,8 +85,7 @@ task<std::shared_ptr<box>> box::create(image description, box_settings settings)
             return made;
         };
         child_order runtime = co_await blocking(plan);
-        task<void> starting = self->start(std::move(runtime), settings);
-        co_await on_io_thread(std::move(starting));
+        co_await on_io_thread(self->start(std::move(runtime), settings));
         co_return self;
     } catch (const std::system_error& cause) {
         failure = std::make_exception_ptr(sandbox_error(std::string("cannot create a sandbox: ") + cause.what()));

@@ -135,10 +135,7 @@ private:
         m_output.emplace(m_process->output(stream_end::unchecked));
     }
 
-    task<void> start_command() {
-        task<process> starting = process::start(m_command);
-        m_process.emplace(co_await std::move(starting));
-    }
+    task<void> start_command() { m_process.emplace(co_await process::start(m_command)); }
 
     task<void> reuse_command() {
         const task_context& here = co_await get_context();

@@ -229,8 +229,7 @@ task<results> study_program(options how, std::shared_ptr<const program> what, re
         starts.description = description_of(how, *what, *plan);
     };
     co_await blocking(prepare);
-    task<results> running = run_study(how, std::move(starts));
-    co_return co_await std::move(running);
+    co_return co_await run_study(how, std::move(starts));
 }
 
 }  // namespace
