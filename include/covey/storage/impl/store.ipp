@@ -24,84 +24,59 @@ backend& require(const std::shared_ptr<backend>& target) {
 
 std::string join(const std::string& location, const std::string& key) { return location + (location.ends_with('/') ? "" : "/") + key; }
 
-/// The arguments of one operation, and its blocking forms. Not an aggregate, because GCC 12 mishandles those in coroutines.
-class request {
-public:
-    request(std::shared_ptr<backend> target, const std::string& prefix, std::string_view key)
-        : m_backend(std::move(target)), m_key(prefix + std::string(key)), m_prefix_size(prefix.size()) {}
+using handle = std::shared_ptr<backend>;
 
-    request&& with(bytes_view value) && {
-        m_borrowed = value;
-        return std::move(*this);
-    }
-    request&& with(bytes&& value) && {
-        m_owned = std::move(value);
-        return std::move(*this);
-    }
+backend& checked(const handle& target, const std::string& key) {
+    detail::check_key(key, "key");
+    return require(target);
+}
 
-    void put() const { write(write_mode::replace); }
-    bool create() const { return write(write_mode::if_absent); }
-    bool exists() const { return checked().exists(m_key); }
-    void remove() const { checked().remove(m_key); }
+bool write_value(const handle& target, const std::string& key, bytes_view value, write_mode mode) {
+    return checked(target, key).write(key, detail::make_header(value), value, mode);
+}
 
-    std::optional<bytes> get() const { return read(false); }
-    std::optional<bytes> salvage() const { return read(true); }
+std::optional<bytes> read_value(const handle& target, const std::string& key, bool salvages) {
+    std::optional<bytes> stored = checked(target, key).read(key);
+    if (!stored) return std::nullopt;
+    const std::string name = join(target->location(), key);
+    if (detail::is_appended_blob(*stored)) return detail::decode_appended_blob(*stored, name, salvages);
+    const bytes_view value = detail::decode_blob(*stored, name);
+    stored->erase(stored->begin(), stored->end() - std::ssize(value));
+    return stored;
+}
 
-    std::optional<appender> create_appendable() const {
-        if (!checked().can_append()) return std::nullopt;
-        const bytes record = detail::make_record(0, {});
-        if (!m_backend->write(m_key, record, {}, write_mode::if_absent)) return std::nullopt;
-        return appender(m_backend, m_key.substr(0, m_prefix_size), m_key.substr(m_prefix_size), record.size());
-    }
+bool has_key(const handle& target, const std::string& key) { return checked(target, key).exists(key); }
+void remove_key(const handle& target, const std::string& key) { checked(target, key).remove(key); }
 
-    std::vector<std::string> list() const {
-        // A prefix is valid if some key can begin with it.
-        if (detail::key_fault(m_key + "x") != nullptr) detail::check_key(m_key, "prefix");
-        std::vector<std::string> keys = require(m_backend).list(m_key);
-        std::erase_if(keys, [&](const std::string& key) { return !key.starts_with(m_key) || detail::key_fault(key) != nullptr; });
-        for (std::string& key : keys) key.erase(0, m_prefix_size);
-        std::sort(keys.begin(), keys.end());
-        keys.erase(std::unique(keys.begin(), keys.end()), keys.end());
-        return keys;
-    }
+std::optional<appender> begin_appendable(const handle& target, const std::string& key, std::size_t prefix_size) {
+    if (!checked(target, key).can_append()) return std::nullopt;
+    const bytes record = detail::make_record(0, {});
+    if (!target->write(key, record, {}, write_mode::if_absent)) return std::nullopt;
+    return appender(target, key.substr(0, prefix_size), key.substr(prefix_size), record.size());
+}
 
-private:
-    backend& checked() const {
-        detail::check_key(m_key, "key");
-        return require(m_backend);
-    }
-    std::optional<bytes> read(bool salvages) const {
-        std::optional<bytes> stored = checked().read(m_key);
-        if (!stored) return std::nullopt;
-        const std::string name = join(m_backend->location(), m_key);
-        if (detail::is_appended_blob(*stored)) return detail::decode_appended_blob(*stored, name, salvages);
-        const bytes_view value = detail::decode_blob(*stored, name);
-        stored->erase(stored->begin(), stored->end() - std::ssize(value));
-        return stored;
-    }
-    bool write(write_mode mode) const {
-        backend& target = checked();
-        const bytes_view value = m_owned.empty() ? m_borrowed : bytes_view(m_owned);
-        return target.write(m_key, detail::make_header(value), value, mode);
-    }
-
-    std::shared_ptr<backend> m_backend;
-    std::string m_key;
-    std::size_t m_prefix_size;
-    bytes_view m_borrowed;
-    bytes m_owned;
-};
+std::vector<std::string> list_keys(const handle& target, const std::string& start, std::size_t prefix_size) {
+    // A prefix is valid if some key can begin with it.
+    if (detail::key_fault(start + "x") != nullptr) detail::check_key(start, "prefix");
+    std::vector<std::string> keys = require(target).list(start);
+    std::erase_if(keys, [&](const std::string& key) { return !key.starts_with(start) || detail::key_fault(key) != nullptr; });
+    for (std::string& key : keys) key.erase(0, prefix_size);
+    std::sort(keys.begin(), keys.end());
+    keys.erase(std::unique(keys.begin(), keys.end()), keys.end());
+    return keys;
+}
 
 /// The threads of `blocking` can outlive OpenSSL's cleanup at exit, which would leak their state.
 struct openssl_thread_guard {
     ~openssl_thread_guard() { OPENSSL_thread_stop(); }
 };
 
-template <class Result>
-task<Result> run(request arguments, Result (request::*operation)() const) {
+/// Calls one of the functions above with `blocking`. The task owns the arguments.
+template <class Result, auto Operation, class... Arguments>
+task<Result> run(Arguments... arguments) {
     const auto call = [&] {
         const openssl_thread_guard guard;
-        return (arguments.*operation)();
+        return static_cast<Result>(Operation(arguments...));
     };
     co_return co_await blocking(call);
 }
@@ -161,27 +136,31 @@ std::string store::location() const {
 }
 
 task<void> store::put(std::string_view key, bytes_view value) const {
-    return run(request(m_backend, m_prefix, key).with(value), &request::put);
+    return run<void, write_value>(m_backend, m_prefix + std::string(key), value, write_mode::replace);
 }
 task<void> store::put(std::string_view key, bytes&& value) const {
-    return run(request(m_backend, m_prefix, key).with(std::move(value)), &request::put);
+    return run<void, write_value>(m_backend, m_prefix + std::string(key), std::move(value), write_mode::replace);
 }
 task<bool> store::create(std::string_view key, bytes_view value) const {
-    return run(request(m_backend, m_prefix, key).with(value), &request::create);
+    return run<bool, write_value>(m_backend, m_prefix + std::string(key), value, write_mode::if_absent);
 }
 task<bool> store::create(std::string_view key, bytes&& value) const {
-    return run(request(m_backend, m_prefix, key).with(std::move(value)), &request::create);
+    return run<bool, write_value>(m_backend, m_prefix + std::string(key), std::move(value), write_mode::if_absent);
 }
-task<std::optional<bytes>> store::get(std::string_view key) const { return run(request(m_backend, m_prefix, key), &request::get); }
-task<std::optional<bytes>> store::salvage(std::string_view key) const { return run(request(m_backend, m_prefix, key), &request::salvage); }
+task<std::optional<bytes>> store::get(std::string_view key) const {
+    return run<std::optional<bytes>, read_value>(m_backend, m_prefix + std::string(key), false);
+}
+task<std::optional<bytes>> store::salvage(std::string_view key) const {
+    return run<std::optional<bytes>, read_value>(m_backend, m_prefix + std::string(key), true);
+}
 task<std::optional<appender>> store::create_appendable(std::string_view key) const {
-    return run(request(m_backend, m_prefix, key), &request::create_appendable);
+    return run<std::optional<appender>, begin_appendable>(m_backend, m_prefix + std::string(key), m_prefix.size());
 }
-task<bool> store::exists(std::string_view key) const { return run(request(m_backend, m_prefix, key), &request::exists); }
+task<bool> store::exists(std::string_view key) const { return run<bool, has_key>(m_backend, m_prefix + std::string(key)); }
 task<std::vector<std::string>> store::list(std::string_view prefix) const {
-    return run(request(m_backend, m_prefix, prefix), &request::list);
+    return run<std::vector<std::string>, list_keys>(m_backend, m_prefix + std::string(prefix), m_prefix.size());
 }
-task<void> store::remove(std::string_view key) const { return run(request(m_backend, m_prefix, key), &request::remove); }
+task<void> store::remove(std::string_view key) const { return run<void, remove_key>(m_backend, m_prefix + std::string(key)); }
 
 std::string store::serialized_root() const {
     if (m_custom) throw error(errc::bad_argument, "a store over a custom backend cannot be serialized: construct it on each peer");
