@@ -5,7 +5,6 @@
 #include <covey/sched/blocking.hpp>
 #include <covey/sched/machine.hpp>
 
-#include <algorithm>
 #include <cstdlib>
 #include <filesystem>
 

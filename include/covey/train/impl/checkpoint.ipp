@@ -5,8 +5,6 @@
 #include <covey/train/detail/checkpoint_reader.hpp>
 #include <covey/wire/demangle.hpp>
 
-#include <algorithm>
-
 namespace covey::train {
 
 namespace detail {

@@ -7,7 +7,6 @@
 #include <covey/train/detail/watchdog.hpp>
 #include <covey/train/run.hpp>
 
-#include <algorithm>
 #include <array>
 #include <cstdio>
 #include <map>

@@ -5,7 +5,6 @@
 #include <covey/tune/impl/coordinator.hpp>
 #include <covey/tune/impl/errors.hpp>
 
-#include <algorithm>
 #include <cstdlib>
 #include <filesystem>
 

@@ -5,7 +5,6 @@
 #include <algorithm>
 #include <charconv>
 #include <cstdlib>
-#include <utility>
 
 namespace covey::durable::detail {
 namespace {

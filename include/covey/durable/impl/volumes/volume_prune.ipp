@@ -4,8 +4,6 @@
 #include <covey/durable/error.hpp>
 #include <covey/sched/blocking.hpp>
 
-#include <algorithm>
-
 namespace covey::durable::detail {
 namespace {
 

@@ -3,10 +3,8 @@
 #include <covey/process/detail/image_inputs.hpp>
 
 #include <algorithm>
-#include <cerrno>
 #include <cstdlib>
 #include <filesystem>
-#include <system_error>
 #include <thread>
 
 #include <fnmatch.h>

@@ -4,7 +4,6 @@
 #if __has_include(<nlohmann/json.hpp>)
 #include <nlohmann/json.hpp>
 
-#include <cstdio>
 #include <map>
 
 #include <sys/utsname.h>

@@ -8,7 +8,6 @@
 #include <algorithm>
 #include <ctime>
 #include <system_error>
-#include <vector>
 
 namespace covey::storage::detail::aws {
 namespace {

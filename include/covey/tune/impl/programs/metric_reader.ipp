@@ -4,7 +4,6 @@
 #include <covey/tune/detail/space.hpp>
 
 #include <algorithm>
-#include <cmath>
 
 namespace covey::tune::detail {
 

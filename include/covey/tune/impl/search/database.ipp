@@ -7,7 +7,6 @@
 #include <covey/util/sqlite.hpp>
 
 #include <algorithm>
-#include <cmath>
 
 namespace covey::tune::detail {
 
