@@ -252,7 +252,7 @@ program program::with_parameter(std::string name, distribution range) const {
     const auto is_same = [&name](const parameter& each) { return each.name == name; };
     detail::require_of_program(!is_reserved && std::none_of(m_spec.space.begin(), m_spec.space.end(), is_same),
                                "{" + name + "} already has a meaning; give the parameter another name");
-    return edited(*this, [&](auto& spec) { spec.space.push_back({std::move(name), std::move(range)}); });
+    return edited(*this, [&](auto& to) { to.space.push_back({std::move(name), std::move(range)}); });
 }
 
 program program::with_choice(std::string name, std::vector<alternative> offered, bool is_real) const {
@@ -287,49 +287,49 @@ program program::flag(std::string name, std::string on, std::string off) const {
 
 program program::metric(std::string name) const {
     detail::require_of_program(!name.empty(), "a metric needs a name");
-    return edited(*this, [&](auto& spec) { spec.metrics.push_back(std::move(name)); });
+    return edited(*this, [&](auto& to) { to.metrics.push_back(std::move(name)); });
 }
 
 program program::step(std::string name) const {
-    return edited(*this, [&](auto& spec) { spec.step = std::move(name); });
+    return edited(*this, [&](auto& to) { to.step = std::move(name); });
 }
 
 program program::metrics_file(std::string pattern) const {
     detail::require_of_program(detail::is_inner_path(pattern), "metrics_file() needs a relative path within the trial's folder");
-    return edited(*this, [&](auto& spec) { spec.metrics_file = std::move(pattern); });
+    return edited(*this, [&](auto& to) { to.metrics_file = std::move(pattern); });
 }
 
 program program::input(std::string path) const {
     path = std::filesystem::path(path).lexically_normal().string();
     if (path.ends_with('/')) path.pop_back();
     detail::require_of_program(detail::is_inner_path(path) && path != ".", "input() needs a relative path within the working directory");
-    return edited(*this, [&](auto& spec) { spec.inputs.push_back(std::move(path)); });
+    return edited(*this, [&](auto& to) { to.inputs.push_back(std::move(path)); });
 }
 
 program program::result_of_best() const {
-    return edited(*this, [](auto& spec) { spec.takes_best_checkpoint = true; });
+    return edited(*this, [](auto& to) { to.takes_best_checkpoint = true; });
 }
 
 program program::result_of_best_step() const {
-    return edited(*this, [](auto& spec) { spec.rules.result = detail::result_step::best; });
+    return edited(*this, [](auto& to) { to.rules.result = detail::result_step::best; });
 }
 
 program program::result_of_last_step() const {
-    return edited(*this, [](auto& spec) { spec.rules.result = detail::result_step::last; });
+    return edited(*this, [](auto& to) { to.rules.result = detail::result_step::last; });
 }
 
 program program::keep_checkpoints(std::uint32_t count) const {
     detail::require_of_program(count != 0, "keep_checkpoints() must keep at least one");
-    return edited(*this, [&](auto& spec) { spec.kept_checkpoints = count; });
+    return edited(*this, [&](auto& to) { to.kept_checkpoints = count; });
 }
 
 program program::pattern(std::string form) const {
-    return edited(*this, [&](auto& spec) { spec.rules.patterns.push_back(std::move(form)); });
+    return edited(*this, [&](auto& to) { to.rules.patterns.push_back(std::move(form)); });
 }
 
 program program::select(std::string name, std::string value) const {
     detail::require_of_program(!value.empty(), "select() needs a value");
-    return edited(*this, [&](auto& spec) { spec.rules.selection.push_back({std::move(name), std::move(value)}); });
+    return edited(*this, [&](auto& to) { to.rules.selection.push_back({std::move(name), std::move(value)}); });
 }
 
 program program::combine(combination how, std::uint32_t count) const {
@@ -346,14 +346,14 @@ program program::same_metrics() const {
 }
 
 program program::folder(std::string path) const {
-    return edited(*this, [&](auto& spec) { spec.folder = std::move(path); });
+    return edited(*this, [&](auto& to) { to.folder = std::move(path); });
 }
 
 program program::checkpoints(std::string pattern) const {
     const std::filesystem::path path(pattern);
     detail::require_of_program(detail::is_inner_path(path) && !detail::has_step_marker(path.parent_path().string()),
                                "checkpoints() needs a path within the trial's folder, with {step} only in its last part");
-    return edited(*this, [&](auto& spec) { spec.checkpoints = std::move(pattern); });
+    return edited(*this, [&](auto& to) { to.checkpoints = std::move(pattern); });
 }
 
 task<results> run(const options& how, const program& what) { return detail::run_observed(how, what, {}); }

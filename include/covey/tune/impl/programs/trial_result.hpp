@@ -10,6 +10,18 @@
 
 namespace covey::tune::detail {
 
+struct trial_ending {
+    std::optional<double> last;  ///< the value that it has returned, or else its last one; none if it was pruned
+    bool is_returned = false;
+    bool was_stopped = false;  ///< by a signal, so it may have been writing a checkpoint
+};
+
+struct trial_result {
+    std::optional<double> value{};  ///< of the first objective
+    std::string failure{};          ///< why the trial fails
+    std::string problem{};          ///< why the study cannot go on, and the remedy
+};
+
 /// Returns the lowest finite loss and its step. Each attempt replaces the steps from its first one on.
 inline std::optional<measurement> best_step_of(std::span<const attempt_losses> attempts) {
     std::optional<measurement> best;
@@ -95,18 +107,6 @@ private:
     direction m_goal;
     const trial_ending& m_ending;
     bool m_is_open;  // the result may be that of any step
-};
-
-struct trial_ending {
-    std::optional<double> last;  ///< the value that it has returned, or else its last one; none if it was pruned
-    bool is_returned = false;
-    bool was_stopped = false;  ///< by a signal, so it may have been writing a checkpoint
-};
-
-struct trial_result {
-    std::optional<double> value{};  ///< of the first objective
-    std::string failure{};          ///< why the trial fails
-    std::string problem{};          ///< why the study cannot go on, and the remedy
 };
 
 /// Links the chosen checkpoint, and deletes those beyond `kept_checkpoints`. Blocks, and throws std::system_error.
