@@ -49,7 +49,6 @@ private:
     /// How many lease timeouts running calls hold back others before that is reported.
     static constexpr std::uint64_t stall_leases = 20;
 
-    static task<void> sleep(duration time) { co_await schedule_after(time); }
     task<void> wait_for_change() {
         co_await m_changed.wait();
         m_changed.reset();
@@ -97,7 +96,7 @@ private:
     task<void> keep_starting(scope* children) {
         for (;;) {
             co_await logged("list the spawned calls", start_round(children));
-            co_await when_any(wait_for_change(), sleep(poll_period));
+            co_await when_any(wait_for_change(), schedule_after(poll_period));
         }
     }
 
@@ -141,7 +140,7 @@ private:
     /// Returns when fewer than `count` calls run, or when others have waited for `max_leases` lease timeouts in a row.
     task<void> hold_back_calls(std::size_t count, std::uint64_t max_leases) {
         for (std::uint64_t leases = 0; leases < max_leases; leases = m_has_backlog ? leases + 1 : 0) {
-            co_await when_any(wait_for_fewer_than(count), sleep(m_options.lease_timeout));
+            co_await when_any(wait_for_fewer_than(count), schedule_after(m_options.lease_timeout));
             if (m_running.size() < count) co_return;
             co_await logged("list the spawned calls", look_for_backlog());
         }
@@ -242,8 +241,7 @@ private:
     }
 
     task<void> execute(std::string key, task<json> work, json* ended) {
-        const bool has_ended = co_await m_store.has_ended(key);
-        if (!has_ended) *ended = co_await std::move(work);
+        if (!co_await m_store.has_ended(key)) *ended = co_await std::move(work);
     }
 
     /// Returns when the call was cancelled, or has ended elsewhere.
@@ -263,8 +261,7 @@ private:
     task<void> conclude(std::string key, std::uint64_t attempt, json ended, bool is_stopping) {
         const int status = ended.is_null() ? 0 : ended["status"].get<int>();
         const bool is_final_failure = status != 0 && !is_stopping && (status != 503 || attempt == m_options.max_attempts);
-        const bool has_ended = co_await m_store.has_ended(key);
-        if (has_ended) {
+        if (co_await m_store.has_ended(key)) {
             co_await m_store.remove_pending(key);
         } else if (status == 200 || is_final_failure) {
             co_await m_store.finish(key, std::move(ended));

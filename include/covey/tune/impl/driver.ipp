@@ -8,15 +8,18 @@
 #include <covey/task/timeout.hpp>
 #include <covey/task/when_any.hpp>
 #include <covey/tune/detail/launcher.hpp>
+#include <covey/tune/detail/space.hpp>
 #include <covey/tune/detail/table.hpp>
-#include <covey/tune/detail/unused_options.hpp>
 #include <covey/tune/impl/errors.hpp>
 #include <covey/tune/impl/files.hpp>
 #include <covey/tune/impl/overdue.hpp>
 #include <covey/tune/impl/placement.hpp>
+#include <covey/tune/options.hpp>
+#include <covey/tune/record.hpp>
 
 #include <atomic>
 #include <set>
+#include <string>
 
 namespace covey::tune::detail {
 
@@ -29,8 +32,20 @@ inline task<void> hold_cores(std::uint64_t run) {
 
 namespace {
 
-task<void> wait_for(event* signal) { co_await signal->wait(); }
-task<void> sleep_for(duration time) { co_await schedule_after(time); }
+/// Returns why the scheduler could not have acted on this complete trial, or nothing. A command's last report is its result.
+std::string explain_idle_scheduler(const options& how, const trial_record& complete, bool is_command) {
+    const scheduler& prune = how.prune;
+    if (prune.kind == scheduler::method::none) return {};
+    const std::string start = "`prune` has no effect on a trial such as " + std::to_string(complete.number) + ", which ";
+    if (prune.kind == scheduler::method::pbt) return complete.checkpoint.empty() ? start + "never called commit()" : "";
+    if (complete.reports.empty()) return start + "sent no report of the first objective; report that at each step";
+    if (is_command && complete.reports.size() == 1) return start + "had only one report; report the first objective at each step";
+    if (complete.reports.back().step < prune.first_step)
+        return start + "sent its last report before the pruner's first step, " + std::to_string(prune.first_step);
+    if (prune.kind == scheduler::method::median && prune.startup_trials >= trial_limit(how))
+        return "`prune` has no effect, because it waits for " + std::to_string(prune.startup_trials) + " complete trials; raise `trials`";
+    return {};
+}
 
 class driver {
 public:
@@ -229,7 +244,7 @@ private:
         if (m_shared->with_study([](const study& state) { return state.count(trial_state::running) != 0; })) m_last_progress = now;
         const time_point last = m_last_progress;
         const bool is_impossible = thrown != nullptr && last == never && !m_has_had_workers && has_code(thrown, {errc::no_such_resources});
-        if (is_impossible || (thrown != nullptr && !is_temporary(thrown) && !is_stop(thrown))) {
+        if (is_impossible || (thrown != nullptr && !is_temporary(thrown) && !is_of_type<stopped>(thrown))) {
             m_shared->fail(thrown);
         } else if (now - (last != never ? last : m_start) > launch_timeout) {
             m_shared->fail(std::make_exception_ptr(error(errc::no_such_resources, "tune::run: no trial can start: " + why)));
@@ -274,7 +289,7 @@ private:
         m_shared->cores_held.reset();
         m_reservation->spawn(remote(on(m_calls.self(), {.cores = cores}), fn<hold_cores>, m_run));
         // Other calls, such as those of another study, may keep the cores for long.
-        static_cast<void>(co_await when_any(wait_for(&m_shared->cores_held), sleep_for(std::chrono::seconds(10))));
+        static_cast<void>(co_await when_any(m_shared->cores_held.wait(), schedule_after(std::chrono::seconds(10))));
     }
 
     task<void> release_own_cores() {

@@ -13,10 +13,10 @@
 #include <covey/tune/detail/file_pattern.hpp>
 #include <covey/tune/detail/metric_files.hpp>
 #include <covey/tune/detail/metric_reader.hpp>
-#include <covey/tune/detail/trial_folder.hpp>
 #include <covey/tune/impl/errors.hpp>
 #include <covey/tune/impl/programs/command_line.hpp>
 #include <covey/tune/impl/programs/idle_commands.hpp>
+#include <covey/tune/impl/programs/trial_folder.hpp>
 #include <covey/tune/impl/programs/trial_result.hpp>
 #include <covey/tune/impl/programs/working_copy.hpp>
 #include <covey/tune/impl/requests.hpp>
@@ -135,10 +135,7 @@ private:
         m_output.emplace(m_process->output(stream_end::unchecked));
     }
 
-    task<void> start_command() {
-        task<process> starting = process::start(m_command);
-        m_process.emplace(co_await std::move(starting));
-    }
+    task<void> start_command() { m_process.emplace(co_await process::start(m_command)); }
 
     task<void> reuse_command() {
         const task_context& here = co_await get_context();
@@ -169,7 +166,7 @@ private:
             if (wake == clock::time_point::max()) {
                 co_await receive();
             } else {
-                static_cast<void>(co_await when_any(receive(), pause_for(std::max<duration>(wake - start, 1ms))));
+                static_cast<void>(co_await when_any(receive(), schedule_after(std::max<duration>(wake - start, 1ms))));
             }
             const bool has_paused = clock::now() - start >= burst_pause();
             if (m_is_output_over) m_status = co_await m_process->wait();
@@ -191,8 +188,6 @@ private:
             co_return;
         }
     }
-
-    static task<void> pause_for(duration time) { co_await schedule_after(time); }
 
     task<void> receive() {
         const std::optional<std::string> next = co_await m_output->next();
