@@ -10,6 +10,7 @@
 #include <covey/actor/detail/voter_copies.hpp>
 #include <covey/actor/lease.hpp>
 #include <covey/call/service.hpp>
+#include <covey/core/function.hpp>
 #include <covey/task/async_mutex.hpp>
 #include <covey/task/event.hpp>
 #include <covey/task/task.hpp>
@@ -149,6 +150,8 @@ private:
     /// The same.
     void check_lease() const;
     std::shared_ptr<event> next_change();
+    /// Asks `is_done`, with the mutex held, at once and after each change.
+    task<void> wait_until(function_ref<bool()> is_done);
     /// Without the mutex.
     void has_changed() noexcept;
     /// Without the mutex, when a call has joined the queue. Of the calls that came early, it wakes only the sender's next one.

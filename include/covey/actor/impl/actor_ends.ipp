@@ -122,32 +122,24 @@ inline task<void> serve_restart(std::string name, std::uint64_t id, std::string 
 
 COVEY_INLINE task<name_news> next_news(std::shared_ptr<named_handle> a, std::uint64_t seen) {
     call_service& calls = calls_of(co_await get_context());
+    const auto ended = [](actor_end::reason how, const std::string& why) { return name_news{0, true, {how, why}}; };
     time_point replaced_since = never, unknown_since = never;
     for (int attempt = 1;; ++attempt) {
-        name_news news;
         const name_answer said = co_await names::locate(a->home(), a->name());
-        if (said.has_ended()) {
-            news.has_ended = true;
-            news.end = {said.is == name_answer::state::failed ? actor_end::reason::failed : actor_end::reason::stopped, said.why};
-            co_return news;
-        }
+        if (said.is == name_answer::state::failed) co_return ended(actor_end::reason::failed, said.why);
+        if (said.has_ended()) co_return ended(actor_end::reason::stopped, said.why);
         // Without restarts or replicas, the last record of a name can go with its peer. A virtual actor may not have started yet.
         const bool is_unknown = said.is == name_answer::state::unknown && said.is_settled && !actor_maker::is_virtual(a->name());
         unknown_since = is_unknown ? std::min(unknown_since, calls.env().now()) : never;
-        if (is_unknown && after(unknown_since, std::chrono::seconds(5)) <= calls.env().now()) {
-            news.has_ended = true;
-            news.end = {actor_end::reason::unreachable, "no peer knows its name"};
-            co_return news;
-        }
+        if (is_unknown && after(unknown_since, std::chrono::seconds(5)) <= calls.env().now())
+            co_return ended(actor_end::reason::unreachable, "no peer knows its name");
         // An instance that has just lost the name to another needs a moment to redirect its handles.
         const bool is_replaced = !said.identity.answers_to(a->id());
         replaced_since = is_replaced ? std::min(replaced_since, calls.env().now()) : never;
-        if (is_replaced && (!a->home()->may_be_merging() || after(replaced_since, std::chrono::seconds(3)) <= calls.env().now())) {
-            news.has_ended = true;
-            news.end = {actor_end::reason::stopped, "another actor has its name now"};
-            co_return news;
-        }
+        if (is_replaced && (!a->home()->may_be_merging() || after(replaced_since, std::chrono::seconds(3)) <= calls.env().now()))
+            co_return ended(actor_end::reason::stopped, "another actor has its name now");
         if (said.is == name_answer::state::held && !is_replaced) {
+            name_news news;
             try {
                 const awaited_end end{.node = {said.held.holder, wait_node::kind::name, fnv1a(a->name()), 0}, .name = a->name()};
                 task<std::uint64_t> waiting =

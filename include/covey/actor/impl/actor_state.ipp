@@ -161,16 +161,9 @@ inline task<void> stop_one_by_one(const std::vector<std::shared_ptr<actor_state>
     done->set();
 }
 
-inline task<void> wait_for_stops(event* done) { co_await done->wait(); }
-
 /// Keeps an actor that is busy from using up the time of the others.
 inline task<void> stop_rest_together(const std::vector<std::shared_ptr<actor_state>>* all, event* done, duration delay) {
-    try {
-        co_await timeout(wait_for_stops(done), delay);
-        co_return;
-    } catch (const error& e) {
-        if (e.code() != errc::timed_out) throw;
-    }
+    if (co_await ends_within(as_task(done->wait()), delay)) co_return;
     std::vector<task<void>> stops;
     for (const std::shared_ptr<actor_state>& each : *all) stops.push_back(stop_here(each));
     co_await when_all(std::move(stops));
@@ -303,8 +296,6 @@ COVEY_INLINE bool actor_state::is_waited_for_by(const actor_turn* innermost) con
     return false;
 }
 
-inline task<void> wait_in_line(actor_place& place) { co_await place.wait(); }
-
 COVEY_INLINE task<bool> actor_state::wait(std::shared_ptr<actor_place> place, bool is_call, const char* method,
                                           const task_context* caller) {
     struct giving_up {
@@ -327,13 +318,8 @@ COVEY_INLINE task<bool> actor_state::wait(std::shared_ptr<actor_place> place, bo
         constexpr duration patience = std::chrono::seconds(1);
         duration limit = patience;
         if (context.deadline != never) limit = std::min(limit, (context.deadline - context.scheduler->now()) / 2);
-        try {
-            co_await timeout(wait_in_line(*place), limit);
-            guard.has_turn = true;
-            co_return true;
-        } catch (const error& e) {
-            if (e.code() != errc::timed_out) throw;
-        }
+        guard.has_turn = co_await ends_within(as_task(place->wait()), limit);
+        if (guard.has_turn) co_return true;
         if (!is_waited_for_by(context.turn)) continue;
         std::string chain = name_in_turn(*this, method);
         for (const turn_mark& m : marks_of(context.turn)) {

@@ -6,6 +6,7 @@
 #include <covey/call/detail/refusal.hpp>
 #include <covey/call/service_host.hpp>
 #include <covey/core/simulated_system.hpp>
+#include <covey/task/detail/as_task.hpp>
 #include <covey/task/detail/race.hpp>
 
 #include <string_view>
@@ -68,11 +69,9 @@ COVEY_INLINE void wait_list::end_wait(std::uint64_t id, const std::string& cycle
     if (wait->subject.cancel != nullptr) wait->subject.cancel->request_stop();
 }
 
-inline task<void> take_permit(semaphore* room) { co_await room->acquire(); }
-
 COVEY_INLINE task<void> wait_for_mailbox(wait_list* list, semaphore* room, wait_subject what) {
     what.is = wait_subject::kind::mailbox;
-    return wait_unless_deadlocked(list, take_permit(room), what);
+    return wait_unless_deadlocked(list, as_task(room->acquire()), what);
 }
 
 COVEY_INLINE task<void> wait_unless_deadlocked(wait_list* list, task<void> waiting, wait_subject what) {

@@ -189,15 +189,8 @@ private:
     time_point m_resumable_until{};  // its expiry on the clock that leaves out pauses
 };
 
-inline task<void> wait_for_event(event& e) { co_await e.wait(); }
-
-inline task<void> wait_real_time(duration span) { co_await schedule_after(span); }
-
-/// False: it has not happened within that much real time.
-inline task<bool> happens_within(event& e, duration limit) {
-    const auto first = co_await when_any(wait_for_event(e), wait_real_time(limit));
-    co_return first.index() == 0;
-}
+/// Returns when it is set, or that much real time has passed.
+inline task<void> wait_at_most(event& e, duration limit) { co_await when_any(e.wait(), schedule_after(limit)); }
 
 COVEY_INLINE time_point lease_claim::holder_now() const {
     const environment& env = m_desk->calls->env();
@@ -290,7 +283,7 @@ COVEY_INLINE task<void> lease_claim::take(std::shared_ptr<lease_claim> self) {
     for (int failures = 0;;) {
         if (!self->ask())
             throw error(errc::shut_down, concat({"cannot acquire the lease \"", self->m_name, "\": this peer has left the mesh"}));
-        static_cast<void>(co_await happens_within(self->m_decided, self->patience()));
+        co_await wait_at_most(self->m_decided, self->patience());
         lease_vote refusal;
         std::size_t refused_by = 0;
         {
@@ -329,7 +322,7 @@ COVEY_INLINE bool lease_claim::renew() {
 COVEY_INLINE task<void> lease_claim::keep(std::shared_ptr<lease_claim> self) {
     try {
         do {
-            static_cast<void>(co_await happens_within(self->m_over, self->m_length / 3));
+            co_await wait_at_most(self->m_over, self->m_length / 3);
         } while (self->renew());
     } catch (const stopped&) {
         // The peer ends, and the lease runs out if nobody gives it back before.
@@ -347,13 +340,13 @@ COVEY_INLINE task<void> lease_claim::wait_lost(std::shared_ptr<lease_claim> self
     while (self != nullptr) {
         const duration left = self->left();
         if (left <= duration::zero()) break;
-        static_cast<void>(co_await happens_within(self->m_over, left));
+        co_await wait_at_most(self->m_over, left);
     }
 }
 
 COVEY_INLINE task<void> lease_claim::give_back(std::shared_ptr<lease_claim> self) {
     if (self == nullptr || !self->end()) co_return;
-    static_cast<void>(co_await happens_within(self->m_decided, std::chrono::seconds(2)));
+    co_await wait_at_most(self->m_decided, std::chrono::seconds(2));
 }
 
 COVEY_INLINE std::string lease_claim::hindrance() const {

@@ -65,6 +65,18 @@ COVEY_INLINE std::shared_ptr<event> named_actor::next_change() {
     return m_change;
 }
 
+COVEY_INLINE task<void> named_actor::wait_until(function_ref<bool()> is_done) {
+    for (;;) {
+        std::shared_ptr<event> change;
+        {
+            const std::lock_guard lock(m_mutex);
+            if (is_done()) co_return;
+            change = next_change();
+        }
+        co_await change->wait();
+    }
+}
+
 COVEY_INLINE void named_actor::has_changed() noexcept {
     std::shared_ptr<event> change;
     decltype(m_early) early;
@@ -283,22 +295,16 @@ COVEY_INLINE void named_actor::has_lasted() {
 
 COVEY_INLINE task<void> named_actor::spread(std::uint64_t version, std::size_t wanted, bool is_last) {
     call_service& calls = calls_of(co_await get_context());
-    for (;;) {
-        std::shared_ptr<event> change;
-        {
-            const std::lock_guard lock(m_mutex);
-            if (!is_last || m_keepers.empty()) check_held();
-            tell_keepers(calls);
-            const auto has_it = [version](const auto& each) { return each.second.version >= version; };
-            const auto n = static_cast<std::size_t>(std::count_if(m_keepers.begin(), m_keepers.end(), has_it));
-            const bool has_hosts = is_last || hosts_with(version) >= std::min(wanted, hosts_with(0));
-            const auto of_main = m_keepers.find(m_main);
-            const bool has_main = !m_main || (of_main != m_keepers.end() && has_it(*of_main));
-            if (n >= std::min(wanted, m_keepers.size() + m_missed) && has_hosts && has_main && (m_may_run || m_is_over)) co_return;
-            change = next_change();
-        }
-        co_await change->wait();
-    }
+    co_await wait_until([&] {
+        if (!is_last || m_keepers.empty()) check_held();
+        tell_keepers(calls);
+        const auto has_it = [version](const auto& each) { return each.second.version >= version; };
+        const auto n = static_cast<std::size_t>(std::count_if(m_keepers.begin(), m_keepers.end(), has_it));
+        const bool has_hosts = is_last || hosts_with(version) >= std::min(wanted, hosts_with(0));
+        const auto of_main = m_keepers.find(m_main);
+        const bool has_main = !m_main || (of_main != m_keepers.end() && has_it(*of_main));
+        return n >= std::min(wanted, m_keepers.size() + m_missed) && has_hosts && has_main && (m_may_run || m_is_over);
+    });
 }
 
 // ---- calls

@@ -71,15 +71,7 @@ COVEY_INLINE task<void> named_actor::begin(std::shared_ptr<actors> home) {
 }
 
 COVEY_INLINE task<void> named_actor::wait_for_instance() {
-    for (;;) {
-        std::shared_ptr<event> change;
-        {
-            const std::lock_guard lock(m_mutex);
-            if (m_is_over || m_instance != nullptr) co_return;
-            change = next_change();
-        }
-        co_await change->wait();
-    }
+    co_await wait_until([this] { return m_is_over || m_instance != nullptr; });
 }
 
 COVEY_INLINE task<void> named_actor::start_in_turn() {
@@ -315,19 +307,11 @@ COVEY_INLINE task<void> named_actor::wake() {
 }
 
 COVEY_INLINE task<std::uint64_t> named_actor::watch(std::uint64_t seen) {
-    for (;;) {
-        std::shared_ptr<event> change;
-        {
-            const std::lock_guard lock(m_mutex);
-            if (m_is_over || m_record->starts > seen) co_return m_record->starts;
-            change = next_change();
-        }
-        co_await change->wait();
-    }
+    co_await wait_until([&] { return m_is_over || m_record->starts > seen; });
+    co_return record()->starts;
 }
 
 COVEY_INLINE task<void> named_actor::end(std::string why) {
-    std::shared_ptr<actor_state> instance;
     std::shared_ptr<const name_record> last;
     std::vector<peer_id> keepers;
     const auto is_over_now = [&] {
@@ -340,11 +324,7 @@ COVEY_INLINE task<void> named_actor::end(std::string why) {
         last = m_record;
         if (m_is_stopped) keepers = last->keepers;  // no concurrent stop returns before they know
     };
-    {
-        const std::lock_guard lock(m_mutex);
-        instance = m_instance;
-    }
-    if (instance != nullptr) {
+    if (const std::shared_ptr<actor_state> instance = this->instance()) {
         if (std::shared_ptr<actor_place> place = instance->enter()) co_await instance->wait(std::move(place), false, stop_method);
         const held_turn turn(*instance);
         co_await instance->wait_for_company();
@@ -392,13 +372,8 @@ COVEY_INLINE task<bool> named_actor::fail(std::string why) {
     co_await release_voters();
     co_await give_lease_back();
     if (!has_keepers) co_return false;
-    try {
-        co_await timeout(spread(version, 1, true), std::chrono::seconds(5));
-    } catch (const error& e) {
-        if (e.code() != errc::timed_out) throw;
-        has_keepers = false;  // they are gone, perhaps: of one that is over here nobody says so
-    }
-    co_return has_keepers;
+    // They may be gone, and of one that is over here nobody says so.
+    co_return co_await ends_within(spread(version, 1, true), std::chrono::seconds(5));
 }
 
 COVEY_INLINE task<void> named_actor::hand_over() {
@@ -453,13 +428,7 @@ COVEY_INLINE task<void> named_actor::hand_over() {
     has_changed();
     co_await give_lease_back();
     call_service& calls = calls_of(co_await get_context());
-    for (;;) {
-        try {
-            co_await timeout(spread(version, 1, true), std::chrono::milliseconds(500));
-            co_return;
-        } catch (const error& e) {
-            if (e.code() != errc::timed_out) throw;
-        }
+    while (!co_await ends_within(spread(version, 1, true), std::chrono::milliseconds(500))) {
         names::of(calls)->update_keepers(calls, *this);  // they may be dead, and the maintenance no longer sees this actor
         if (is_cut_off()) co_return;
     }

@@ -111,19 +111,14 @@ COVEY_INLINE task<void> named_actor::sync_voter(std::shared_ptr<named_actor> sel
 
 COVEY_INLINE task<void> named_actor::wait_for_voters(std::uint64_t version) {
     call_service& calls = calls_of(co_await get_context());
-    for (;;) {
-        std::shared_ptr<event> next;
-        {
-            const std::lock_guard lock(m_mutex);
-            check_held();  // without a majority, the lease ends
-            const auto count = std::ranges::count_if(m_voters, [version](const auto& each) { return each.second.version >= version; });
-            if (2 * static_cast<std::size_t>(count) > m_voters.size()) co_return;
-            sync_voters(calls, version);
-            tell_keepers(calls);
-            next = next_change();
-        }
-        co_await next->wait();
-    }
+    co_await wait_until([&] {
+        check_held();  // without a majority, the lease ends
+        const auto count = std::ranges::count_if(m_voters, [version](const auto& each) { return each.second.version >= version; });
+        if (2 * static_cast<std::size_t>(count) > m_voters.size()) return true;
+        sync_voters(calls, version);
+        tell_keepers(calls);
+        return false;
+    });
 }
 
 COVEY_INLINE task<voter_copy> named_actor::read_voters() {

@@ -45,21 +45,14 @@ COVEY_INLINE task<void> hold_name(context& ctx, std::string name, actor_plan pla
     co_await std::move(holding);
 }
 COVEY_INLINE task<void> take_over_name(context& ctx, name_record last, std::uint64_t term) {
-    orphan found;
-    found.last = std::move(last);
-    found.term = term;
-    names::begin_take_over(names::of(calls_of(co_await get_context())), std::move(found), ctx.place());
+    names::begin_take_over(names::of(calls_of(co_await get_context())), {std::move(last), term}, ctx.place());
 }
 COVEY_INLINE task<bool> end_held(std::string name, std::uint64_t id) {
     const std::shared_ptr<names> all = names::of(calls_of(co_await get_context()));
     const std::shared_ptr<named_actor> here = all->find_here(name);
     if (here == nullptr) co_return false;
     if (!here->record()->identity.answers_to(id)) co_return true;
-    try {
-        co_await timeout(here->wait_for_instance(), std::chrono::seconds(2));  // so that a concurrent spawn does not fail
-    } catch (const error& e) {
-        if (e.code() != errc::timed_out) throw;
-    }
+    co_await ends_within(here->wait_for_instance(), std::chrono::seconds(2));  // so that a concurrent spawn does not fail
     const bool is_current = co_await here->confirm(false);
     if (!is_current && !here->is_over())
         throw refusal(errc::unreachable, concat({"the actor \"", name, "\" cannot be stopped while it is cut off from the main peer"}));
@@ -258,12 +251,7 @@ COVEY_INLINE name_answer names::put(name_record r) {
 COVEY_INLINE claim_answer names::claim(const std::string& name, const tenure& wanted, const tenure& after) {
     see_members(*m_calls);
     const std::shared_ptr<named_actor> here = find_here(name);
-    if (here != nullptr && !here->is_over()) {
-        claim_answer refused;
-        refused.known.is = name_answer::state::held;
-        refused.known.held = here->record()->held;
-        return refused;
-    }
+    if (here != nullptr && !here->is_over()) return {false, {name_answer::state::held, here->record()->held, true, {}}, {}};
     const std::lock_guard lock(m_mutex);
     claim_answer said = m_keeper.claim(name, wanted, after, now());
     look_later();

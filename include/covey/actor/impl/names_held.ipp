@@ -10,6 +10,7 @@
 #include <covey/call/detail/records.hpp>
 #include <covey/call/remote.hpp>
 #include <covey/core/detail/concat.hpp>
+#include <covey/object/detail/arrival.hpp>
 #include <covey/object/detail/objects.hpp>
 #include <covey/task/schedule.hpp>
 #include <covey/task/timeout.hpp>
@@ -431,33 +432,22 @@ COVEY_INLINE task<void> names::end(std::shared_ptr<names> self, std::string name
     }
 }
 
-/// Hands over the next actor until none is left, so that one which is busy or fails keeps no other here.
-inline task<void> hand_over_next(std::shared_ptr<names> self, const std::vector<std::shared_ptr<named_actor>>* all,
-                                 std::atomic<std::size_t>* next) {
+/// Logs a failure, so that one actor keeps no other here.
+inline task<void> hand_over_one(names* self, named_actor* actor) {
     call_service& calls = calls_of(co_await get_context());
-    for (std::size_t i = (*next)++; i < all->size(); i = (*next)++) {
-        named_actor& actor = *(*all)[i];
-        try {
-            self->update_keepers(calls, actor);  // the members may have changed since the last maintenance
-            co_await actor.hand_over();
-        } catch (const std::exception& e) {
-            calls.env().log(log_level::warning, concat({"the actor \"", actor.record()->name, "\" was not handed off: ", e.what()}));
-        }
+    try {
+        self->update_keepers(calls, *actor);  // the members may have changed since the last maintenance
+        co_await actor->hand_over();
+    } catch (const std::exception& e) {
+        calls.env().log(log_level::warning, concat({"the actor \"", actor->record()->name, "\" was not handed off: ", e.what()}));
     }
 }
 
 inline task<void> hand_over_all(std::shared_ptr<names> self, std::vector<std::shared_ptr<named_actor>> all) {
     constexpr std::size_t at_once = 16;
-    std::atomic<std::size_t> next{0};
-    std::vector<task<void>> lanes;
-    for (std::size_t i = 0; i < std::min(at_once, all.size()); ++i) lanes.push_back(hand_over_next(self, &all, &next));
-    co_await when_all(std::move(lanes));
+    co_await for_indices(all.size(), at_once, [&](std::size_t i) { return hand_over_one(self.get(), all[i].get()); });
     // One keeper has each final state by now. The others get a moment too, because this peer's copy is about to go.
-    try {
-        co_await timeout(wait_for_replicas_of(std::move(all)), std::chrono::seconds(2));
-    } catch (const error& e) {
-        if (e.code() != errc::timed_out) throw;
-    }
+    co_await ends_within(wait_for_replicas_of(std::move(all)), std::chrono::seconds(2));
 }
 
 COVEY_INLINE task<void> names::hand_over(std::shared_ptr<names> self) {

@@ -82,14 +82,11 @@ COVEY_INLINE void names::maintain(call_service& calls) {
 
 inline task<void> rest_one(std::shared_ptr<named_actor> actor) {
     call_service& calls = calls_of(co_await get_context());
-    std::string why;
     try {
         co_await actor->rest();
     } catch (const std::exception& e) {
-        why = e.what();
+        calls.env().log(log_level::warning, concat({"the actor \"", actor->record()->name, "\" cannot be passivated: ", e.what()}));
     } catch (const stopped&) {}
-    if (!why.empty())
-        calls.env().log(log_level::warning, concat({"the actor \"", actor->record()->name, "\" cannot be passivated: ", why}));
 }
 
 inline task<void> end_unneeded(std::string name) {

@@ -32,8 +32,6 @@ COVEY_INLINE pool_driver::ticket::~ticket() {
     m_pool->dispatch();
 }
 
-inline task<void> wait_until_set(event* flag) { co_await flag->wait(); }
-
 COVEY_INLINE std::size_t pool_driver::visit_instances(function_ref<void(const actor_state*, object_id)> visit) const {
     const std::lock_guard lock(m_mutex);
     for (const auto& [number, each] : m_instances) {
@@ -50,7 +48,7 @@ COVEY_INLINE task<void> pool_driver::ticket::wait() {
         co_await m_decided.wait();
     } else {
         const wait_subject subject{.is = wait_subject::kind::pool, .pool = m_pool.get()};
-        task<void> waiting = wait_unless_deadlocked(&actors_of(calls_of(caller))->waits(), wait_until_set(&m_decided), subject);
+        task<void> waiting = wait_unless_deadlocked(&actors_of(calls_of(caller))->waits(), as_task(m_decided.wait()), subject);
         co_await std::move(waiting);
     }
     if (m_actor != nullptr) co_return;
@@ -240,8 +238,6 @@ COVEY_INLINE task<void> pool_driver::stop(std::shared_ptr<pool_driver> self) {
     co_await self->m_ended.wait();
 }
 
-inline task<void> wait_until_time(time_point when) { co_await schedule_at(when); }
-
 COVEY_INLINE task<void> pool_driver::run(std::shared_ptr<pool_driver> self) {
     const task_context& here = co_await get_context();
     call_service& calls = calls_of(here);
@@ -269,7 +265,7 @@ COVEY_INLINE task<void> pool_driver::run(std::shared_ptr<pool_driver> self) {
             if (decided.next == never) {
                 co_await self->m_changed.wait();
             } else {
-                co_await when_any(wait_until_set(&self->m_changed), wait_until_time(decided.next));
+                co_await when_any(self->m_changed.wait(), schedule_at(decided.next));
             }
         }
     } catch (...) {
@@ -395,7 +391,7 @@ COVEY_INLINE task<void> pool_driver::run_instance(std::shared_ptr<pool_driver> s
     std::optional<error> failure;
     std::optional<captured_error> exception;
     try {
-        const auto first = co_await when_any(self->start_and_watch(number, state), wait_until_set(&state->retired));
+        const auto first = co_await when_any(self->start_and_watch(number, state), state->retired.wait());
         if (first.index() == 1 && state->actor != nullptr && !self->m_is_detached) {
             task<void> stopping = state->actor->stop();
             if (state->actor->where() == calls.self()) stopping = starts_on(*calls.root_context().scheduler, std::move(stopping));

@@ -23,28 +23,26 @@ struct family_news {
     start_cause cause = start_cause::failure;  ///< of its latest start
 };
 
-inline task<void> watch_one(std::shared_ptr<named_handle> a, std::size_t who, channel<std::unique_ptr<family_news>>& to) {
+inline task<void> watch_one(std::shared_ptr<named_handle> a, std::size_t who, channel<family_news>& to) {
     for (std::uint64_t seen = 1;;) {
-        auto news = std::make_unique<family_news>();
-        news->who = who;
-        news->what = co_await next_news(a, seen);
-        seen = news->what.starts;
-        if (!news->what.has_ended) news->cause = co_await cause_of_start(a, seen);
-        const bool is_last = news->what.has_ended;
+        family_news news{who, co_await next_news(a, seen)};
+        seen = news.what.starts;
+        const bool is_last = news.what.has_ended;
+        if (!is_last) news.cause = co_await cause_of_start(a, seen);
         co_await to.send(std::move(news));
         if (is_last) co_return;
     }
 }
 
 inline task<void> look_after(const supervision& options, const std::vector<std::shared_ptr<named_handle>>& all,
-                             channel<std::unique_ptr<family_news>>& news) {
+                             channel<family_news>& news) {
     const task_context& context = co_await get_context();
     const covey::scheduler& clock = *context.scheduler;
     std::vector<std::uint64_t> starts(all.size(), 1);  // of each, with those that were asked for here
     std::deque<time_point> failures;
     for (std::size_t left = all.size(); left != 0;) {
-        const std::optional<std::unique_ptr<family_news>> next = co_await news.receive();
-        const auto& [who, what, cause] = **next;
+        const std::optional<family_news> next = co_await news.receive();
+        const auto& [who, what, cause] = *next;
         if (what.has_ended && what.end.why == actor_end::reason::stopped) --left;
         if (what.has_ended ? what.end.why == actor_end::reason::stopped : what.starts <= starts[who]) continue;
         // It may have begun more than once since somebody looked.
@@ -79,7 +77,7 @@ inline task<void> stop_all(const std::vector<std::shared_ptr<named_handle>>& all
 }  // namespace detail
 
 COVEY_INLINE task<void> supervisor::run() {
-    channel<std::unique_ptr<detail::family_news>> news(m_all.size());
+    channel<detail::family_news> news(m_all.size());
     scope watchers;
     for (std::size_t i = 0; i < m_all.size(); ++i) watchers.spawn(detail::watch_one(m_all[i], i, news));
     std::exception_ptr failure;
