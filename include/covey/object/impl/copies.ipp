@@ -5,6 +5,7 @@
 #include <covey/call/remote.hpp>
 #include <covey/core/detail/concat.hpp>
 #include <covey/mesh/view.hpp>
+#include <covey/object/detail/arrival.hpp>
 #include <covey/object/detail/copies.hpp>
 #include <covey/object/detail/handle.hpp>
 #include <covey/object/detail/objects.hpp>
@@ -40,19 +41,6 @@ inline std::vector<peer_id> places_for_copies(const call_service& calls, const o
     return places;
 }
 
-/// Nothing, or why it cannot.
-inline task<std::string> ask_to_keep(peer_id who, std::shared_ptr<object_state> object) {
-    try {
-        std::vector<any_object> inner;
-        for (const std::shared_ptr<object_state>& each : object->inner()) inner.push_back({each});
-        const any_object what{std::move(object)};
-        co_await remote(on(who), control_fn<keep_copy>(), what, inner);
-    } catch (const std::exception& e) {
-        co_return std::string(e.what());
-    }
-    co_return std::string();
-}
-
 // ---- a peer leaves
 
 inline task<void> tell_heirs(context& ctx, std::vector<peer_id> all) {
@@ -60,16 +48,16 @@ inline task<void> tell_heirs(context& ctx, std::vector<peer_id> all) {
 }
 inline task<std::vector<peer_id>> ask_heirs(peer_id of) { co_return objects::of(calls_of(co_await get_context()))->heirs().of(of); }
 
-/// One of the coroutines that share them.
-inline task<void> give_some(const std::vector<std::shared_ptr<object_state>>& all, const std::vector<peer_id>& heirs,
-                            std::atomic<std::size_t>& next) {
+inline task<void> give_to_heir(std::shared_ptr<object_state> object, peer_id to) {
     call_service& calls = calls_of(co_await get_context());
-    for (std::size_t i; (i = next.fetch_add(1, std::memory_order_relaxed)) < all.size();) {
-        const peer_id to = successors::choose(heirs, all[i]->id());
-        all[i]->set_keepers({calls.self()});  // the others are gone
-        const std::string failure = co_await ask_to_keep(to, all[i]);
-        if (failure.empty()) continue;
-        calls.env().log(log_level::warning, concat({"object handoff to ", to_string(to), " failed: ", failure}));
+    object->set_keepers({calls.self()});  // the others are gone
+    try {
+        std::vector<any_object> inner;
+        for (const std::shared_ptr<object_state>& each : object->inner()) inner.push_back({each});
+        const any_object what{object};
+        co_await remote(on(to), control_fn<keep_copy>(), what, inner);
+    } catch (const std::exception& e) {
+        calls.env().log(log_level::warning, concat({"object handoff to ", to_string(to), " failed: ", e.what()}));
     }
 }
 
@@ -94,10 +82,8 @@ COVEY_INLINE task<void> hand_over(std::shared_ptr<objects> all) {
             heirs = places_for_copies(calls, {calls.self(), 0}, heirs_most);
             if (heirs.empty()) throw error(errc::unreachable, "no other peer runs this program");
         }
-        std::atomic<std::size_t> next{0};
-        std::vector<task<void>> beside;
-        for (std::size_t i = 0; i < std::min(at_once, needed.size()); ++i) beside.push_back(give_some(needed, heirs, next));
-        co_await when_all(std::move(beside));
+        const auto give = [&](std::size_t i) { return give_to_heir(needed[i], successors::choose(heirs, needed[i]->id())); };
+        co_await for_indices(needed.size(), at_once, give);
     }
     if (!heirs.empty()) co_await try_on_every({.deadline = std::chrono::seconds(5)}, calls.in_reach(), control_fn<tell_heirs>(), heirs);
 }

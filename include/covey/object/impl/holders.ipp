@@ -15,10 +15,7 @@ COVEY_INLINE std::uint64_t holders::send(reference object, time_point now) {
 }
 
 COVEY_INLINE void holders::arrived(std::uint64_t number, references& released) {
-    const auto at = m_sent.find(number);
-    if (at == m_sent.end()) return;
-    released.push_back(std::move(at->second.object));
-    m_sent.erase(at);
+    if (auto known = m_sent.extract(number)) released.push_back(std::move(known.mapped().object));
 }
 
 COVEY_INLINE void holders::leave(peer_id who, const object_id& id, references& released) {
@@ -27,10 +24,7 @@ COVEY_INLINE void holders::leave(peer_id who, const object_id& id, references& r
     }
     const auto of = m_all.find(who);
     if (of == m_all.end()) return;
-    const auto at = of->second.find(id);
-    if (at == of->second.end()) return;
-    released.push_back(std::move(at->second));
-    of->second.erase(at);
+    if (auto kept = of->second.extract(id)) released.push_back(std::move(kept.mapped()));
     if (of->second.empty()) m_all.erase(of);
 }
 

@@ -475,13 +475,10 @@ COVEY_INLINE std::uint64_t objects::lend(std::shared_ptr<const void> all, std::s
 }
 
 COVEY_INLINE bool objects::end_loan(std::uint64_t number) {
-    loan ended;
+    decltype(m_lent)::node_type ended;  // destroyed without the mutex
     const std::lock_guard lock(m_mutex);
-    const auto at = m_lent.find(number);
-    if (at == m_lent.end()) return false;
-    ended = std::move(at->second);
-    m_lent.erase(at);
-    return true;
+    ended = m_lent.extract(number);
+    return !ended.empty();
 }
 
 COVEY_INLINE bool objects::may_be_mapping(peer_id reader) const {
