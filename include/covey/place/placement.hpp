@@ -42,10 +42,6 @@ public:
     /// Returns the demand of the calls that are queued here.
     std::vector<demand> queued_demand() const;
 
-    /// Sends up to `most` unconstrained calls of that job (0: any) to peer `to`.
-    task<answer> give_work(peer_id to, std::uint32_t most, std::uint64_t job);
-    /// Handles an announcement of calls that was sent by `from`.
-    void hear_of_work(peer_id from, work_finder::notice what);
     /// Returns the counters of the peer that this runs on.
     static task<placement_statistics> tell_statistics();
 

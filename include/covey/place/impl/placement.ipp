@@ -250,14 +250,9 @@ COVEY_INLINE task<void> placement::hand_over() { return m_scheduler->stealer().d
 COVEY_INLINE void placement::on_members_changed() { m_scheduler->stealer().on_members_changed(); }
 COVEY_INLINE placement_statistics placement::statistics() const noexcept { return m_scheduler->stealer().statistics(); }
 COVEY_INLINE std::vector<demand> placement::queued_demand() const { return m_scheduler->queued_demand(); }
-COVEY_INLINE void placement::hear_of_work(peer_id from, work_finder::notice what) { m_scheduler->stealer().on_announcement(from, what); }
 
 COVEY_INLINE void placement::occupy_workers(int change, const task_context& call) noexcept {
     m_scheduler->queue().occupy(change, call.ancestry.ticket());
-}
-
-COVEY_INLINE task<answer> placement::give_work(peer_id to, std::uint32_t most, std::uint64_t job) {
-    co_return m_scheduler->stealer().serve(to, {.ready = most, .job = job});
 }
 
 COVEY_INLINE task<placement_statistics> placement::tell_statistics() {

@@ -110,8 +110,6 @@ COVEY_INLINE task<std::optional<held_place>> hold_place_at(peer_id where, quanti
 /// Holds local resources in its frame.
 inline stream<std::uint64_t> hold_locally(std::shared_ptr<resource_place> resources) { co_yield resources->id(); }
 
-inline task<void> sleep_for(duration span) { co_await schedule_after(span); }
-
 COVEY_INLINE task<held_place> reserve_anywhere(call_service& service, const resource_request& request, const function_entry& entry,
                                                const call_terms& terms) {
     constexpr int max_failures = 8;
@@ -145,7 +143,7 @@ COVEY_INLINE task<held_place> reserve_anywhere(call_service& service, const reso
         try {
             task<std::optional<held_place>> asking = ask_for_place(where, request.needs, entry, terms.priority, true);
             const duration limit = terms.deadline == never ? wait : std::min(wait, terms.deadline - service.env().now());
-            auto reply = co_await when_any(std::move(asking), sleep_for(limit));
+            auto reply = co_await when_any(std::move(asking), schedule_after(limit));
             if (reply.index() == 0 && std::get<0>(reply)) co_return std::move(*std::get<0>(reply));
         } catch (const error& e) {
             if (!cannot_be_asked.contains(e.code()) || ++failures == max_failures) throw;

@@ -132,11 +132,9 @@ COVEY_INLINE team_leader::suitable team_leader::find_suitable() const {
     return found;
 }
 
-inline task<void> pass(duration d) { co_await schedule_after(d); }
-
 inline task<std::optional<held_place>> ask_for_a_moment(peer_id where, quantities what) {
     task<std::optional<held_place>> asking = hold_place_at(where, std::move(what), expose<take_commit>::entry, priority::normal, false);
-    auto said = co_await when_any(std::move(asking), pass(call_service::connect_limit));
+    auto said = co_await when_any(std::move(asking), schedule_after(call_service::connect_limit));
     if (said.index() == 0) co_return std::get<0>(std::move(said));
     co_return std::nullopt;
 }
@@ -277,12 +275,10 @@ COVEY_INLINE void team_leader::has_become_useless(std::size_t i) {
 
 inline task<void> await_all(std::vector<task<void>> calls) { co_await when_all(std::move(calls)); }
 
-inline task<void> until(event& e) { co_await e.wait(); }
-
 COVEY_INLINE task<void> team_leader::limit_the_rest() {
     co_await m_one_has_ended.wait();
     // What is wrong at one place may still come from another one, as an exception. But nobody has to be waited for who waits for a peer that is lost.
-    static_cast<void>(co_await when_any(until(m_one_is_lost), pass(time_to_end)));
+    static_cast<void>(co_await when_any(m_one_is_lost.wait(), schedule_after(time_to_end)));
     co_await schedule_after(time_after_loss);
 }
 
