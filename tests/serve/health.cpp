@@ -1,5 +1,5 @@
 // Instances that hang or load slowly, and readiness, in virtual time.
-#include <covey/serve/detail/wait.hpp>
+#include <covey/task/shield.hpp>
 
 #include "scene.hpp"
 
@@ -18,7 +18,7 @@ public:
     void on_stop() const { ++observed.stops; }
 
     task<int> alone(int x) const {
-        if (x == hangs) co_await shield(serve::detail::sleep_for(1min));
+        if (x == hangs) co_await shield(schedule_after(1min));
         if (x > 0) co_await schedule_after(std::chrono::seconds(x));
         co_return m_number;
     }

@@ -1,6 +1,6 @@
 // Routing, deadlines, batches and streams in virtual time.
-#include <covey/serve/detail/wait.hpp>
 #include <covey/task/scope.hpp>
+#include <covey/task/when_any.hpp>
 
 #include "scene.hpp"
 
@@ -49,7 +49,7 @@ TEST_CASE("requests expire and instances start while user code holds the worker"
 
 template <class T>
 task<void> cancel_after(task<T> call, duration time) {
-    co_await when_any(std::move(call), serve::detail::sleep_for(time));
+    co_await when_any(std::move(call), schedule_after(time));
 }
 
 TEST_CASE("cancelling stops a handler, or a batch that nobody waits for", "[serve]") {
@@ -143,7 +143,7 @@ struct stubborn {
         observed.batches.push_back(batch.size());
         const task_context& here = co_await get_context();
         scope unstoppable(*here.scheduler);
-        unstoppable.spawn(serve::detail::sleep_for(10s));
+        unstoppable.spawn(covey::detail::as_task(schedule_after(10s)));
         co_await unstoppable.join();
         co_return std::vector<std::string>(batch.begin(), batch.end());
     }

@@ -1,4 +1,4 @@
-// Waits as tasks, for when_any and timeout.
+// A wait for an event with a time limit.
 #pragma once
 
 #include <covey/task/event.hpp>
@@ -9,9 +9,7 @@
 
 namespace covey::serve::detail {
 
-inline task<void> wait_for(event* flag) { co_await flag->wait(); }
-inline task<void> sleep_for(duration time) { co_await schedule_after(time); }
 /// Returns when the flag is set or the time has passed.
-inline task<void> wait_for(event* flag, duration time) { co_await when_any(wait_for(flag), sleep_for(time)); }
+inline task<void> wait_for(event* flag, duration time) { co_await when_any(flag->wait(), schedule_after(time)); }
 
 }  // namespace covey::serve::detail

@@ -49,15 +49,13 @@ COVEY_INLINE task<void> execute(shared_ref on, command what) {
 }
 
 COVEY_INLINE task<deployment_status> query_status(shared_ref of) {
-    const command query = commands::status();
-    const answer said = co_await ask_controller(of, of->controller, query);
+    const answer said = co_await ask_controller(of, of->controller, commands::status());
     if (said.failed) throw error(said.failed->code, said.failed->text);
     co_return said.status;
 }
 
 COVEY_INLINE task<void> stop_deployment(shared_ref which) {
-    const command order = commands::stop();
-    const answer said = co_await ask_controller(which, which->controller, order);
+    const answer said = co_await ask_controller(which, which->controller, commands::stop());
     if (said.failed == was_stopped(which->name)) co_return;
     if (said.failed) throw error(said.failed->code, said.failed->text);
 }
@@ -80,10 +78,8 @@ COVEY_INLINE task<shared_ref> create_deployment(settings config, const char* typ
         if (invalid) throw error(invalid->code, invalid->text);
         const auto described = co_await store.call<&deployment_actor::describe>();
         const auto created = std::make_shared<const deployment_ref>(described.first);
-        const command wait = commands::status{.waits_for_min = true};
-        co_await execute(created, wait);
-        const command allow_zero = commands::resize{0, state.config->max_instances};
-        if (is_trial) co_await execute(created, allow_zero);
+        co_await execute(created, commands::status{.waits_for_min = true});
+        if (is_trial) co_await execute(created, commands::resize{0, state.config->max_instances});
         co_return created;
     } catch (...) {
         cause = std::current_exception();

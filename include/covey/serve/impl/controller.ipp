@@ -60,7 +60,7 @@ COVEY_INLINE saved_deployment controller::current_state() {
 }
 
 COVEY_INLINE task<void> controller::run(std::shared_ptr<controller> self) {
-    co_await when_any(wait_for(&self->m_closed), self->keep_reconciling(), self->keep_saving());
+    co_await when_any(self->m_closed.wait(), self->keep_reconciling(), self->keep_saving());
 }
 
 COVEY_INLINE task<void> controller::keep_reconciling() {
@@ -217,7 +217,7 @@ COVEY_INLINE task<void> controller::stop_instances() {
 }
 
 COVEY_INLINE task<void> controller::finish_stop(std::shared_ptr<controller> self) {
-    co_await when_any(wait_for(&self->m_closed), self->stop_instances());
+    co_await when_any(self->m_closed.wait(), self->stop_instances());
     while (!self->m_closed.is_set()) {
         try {
             const std::optional<actor<deployment_actor>> store = co_await covey::find<deployment_actor>(actor_name(self->m_name));

@@ -2,8 +2,8 @@
 
 #include <covey/serve/detail/directory.hpp>
 #include <covey/serve/detail/instance.hpp>
-#include <covey/serve/detail/wait.hpp>
 #include <covey/task/timeout.hpp>
+#include <covey/task/when_any.hpp>
 
 #include <algorithm>
 #include <utility>
@@ -47,7 +47,7 @@ COVEY_INLINE task<async_mutex::guard> instance::lock_unless_closing() {
         ++m_progress;
         co_return async_mutex::guard(m_exclusive, std::adopt_lock);
     }
-    auto first = co_await when_any(lock(), wait_for(&m_closing));
+    auto first = co_await when_any(lock(), m_closing.wait());
     if (first.index() != 0) co_return async_mutex::guard();
     co_return std::get<0>(std::move(first));
 }

@@ -324,10 +324,12 @@ COVEY_INLINE void request::throw_expired() const {
 }
 
 COVEY_INLINE task<void> request::wait() {
-    task<void> waiting = wait_for(&m_decided);
-    if (m_deadline != never) waiting = timeout(std::move(waiting), m_deadline - m_router->now());
     try {
-        co_await std::move(waiting);
+        if (m_deadline == never) {
+            co_await m_decided.wait();
+        } else {
+            co_await timeout(m_decided.wait(), m_deadline - m_router->now());
+        }
     } catch (const error&) {
         throw_expired();
     }
