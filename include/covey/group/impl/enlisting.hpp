@@ -59,9 +59,6 @@ struct enlisted {
     bool is_left_out = false;
 };
 
-// NOLINTNEXTLINE(cppcoreguidelines-avoid-reference-coroutine-parameters): the caller owns the event
-inline task<void> wait_for(event& e) { co_await e.wait(); }
-
 /// Gives the epoch once all are there.
 inline task<enlisted> enlist_here(std::string name, candidate c, duration wait) {
     const task_context& caller = co_await get_context();
@@ -110,7 +107,7 @@ inline task<enlisted> enlist_here(std::string name, candidate c, duration wait) 
     }
     for (std::uint64_t seen = 0; !me.is_formed.is_set() && service.env().now() < end;) {
         try {
-            co_await timeout(wait_for(me.is_formed), std::min(group_asks_for, end - service.env().now()));
+            co_await timeout(me.is_formed.wait(), std::min(group_asks_for, end - service.env().now()));
             break;
         } catch (const error& e) {
             if (e.code() != errc::timed_out) break;

@@ -88,7 +88,7 @@ COVEY_INLINE task<bool> await_group(std::uint64_t token) {
         const std::shared_ptr<event> added = mine.next_addition();
         if (mine.find(token) != nullptr) co_return true;
         try {
-            co_await timeout(wait_for(*added), end - service.env().now());
+            co_await timeout(added->wait(), end - service.env().now());
         } catch (const error&) {
             co_return false;
         }

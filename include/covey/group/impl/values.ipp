@@ -37,10 +37,8 @@ public:
 
     static task<void> run(value_exchange self, place_in_line for_sizes, place_in_line for_bytes) {
         if (self.m_failure) std::rethrow_exception(self.m_failure);
-        task<void> step = perform(*self.m_group, std::move(for_sizes), self.request_sizes());
-        co_await std::move(step);
-        step = perform(*self.m_group, std::move(for_bytes), self.request_bytes());
-        co_await std::move(step);
+        co_await perform(*self.m_group, std::move(for_sizes), self.request_sizes());
+        co_await perform(*self.m_group, std::move(for_bytes), self.request_bytes());
         self.decode();
     }
 
