@@ -37,7 +37,7 @@ public:
     fatal_signals() {
         if (!m_event) throw error(errc::overloaded, "cannot watch for crashes: too many open files");
         ::backtrace(m_frames.data(), 1);  // the first call loads the unwinder, which allocates
-        instance().store(this);
+        instance.store(this);
         struct sigaction action{};
         action.sa_sigaction = &handle;
         action.sa_flags = SA_SIGINFO | SA_ONSTACK;
@@ -51,7 +51,7 @@ public:
         for (const int number : numbers) {
             if (action_of(number).sa_sigaction == &handle) std::signal(number, SIG_DFL);
         }
-        if (instance().exchange(nullptr) == nullptr) wait_for_death();
+        if (instance.exchange(nullptr) == nullptr) wait_for_death();
     }
 
     /// Becomes readable at a crash and after `wake`.
@@ -76,10 +76,7 @@ private:
     static constexpr std::chrono::seconds report_timeout{3};
 
     /// Null once a thread has crashed.
-    static std::atomic<fatal_signals*>& instance() noexcept {
-        static constinit std::atomic<fatal_signals*> current{nullptr};
-        return current;
-    }
+    static inline constinit std::atomic<fatal_signals*> instance{nullptr};
     static struct sigaction action_of(int number) noexcept {
         struct sigaction action{};
         ::sigaction(number, nullptr, &action);
@@ -112,7 +109,7 @@ private:
     }
 
     static void handle(int number, siginfo_t* info, void* context) {
-        fatal_signals* const self = instance().exchange(nullptr);
+        fatal_signals* const self = instance.exchange(nullptr);
         if (self == nullptr) {
             wait_for_death();
         } else if (self->m_pid == ::getpid()) {  // a forked child has no reporting thread

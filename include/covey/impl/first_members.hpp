@@ -9,6 +9,7 @@
 #include <covey/mesh/view.hpp>
 #include <covey/peer.hpp>
 #include <covey/task/schedule.hpp>
+#include <covey/task/timeout.hpp>
 #include <covey/task/when_any.hpp>
 
 #include <algorithm>
@@ -20,6 +21,25 @@ namespace covey::detail {
 
 /// A member that is paused or unreachable delays the start of a job by at most this.
 inline constexpr duration first_members_timeout = std::chrono::seconds(5);
+
+inline task<void> watch_members_until(peer* self, function_ref<bool()> holds) {
+    for (;;) {
+        const std::uint64_t seen = self->change_count();
+        if (holds()) co_return;
+        co_await self->next_change(seen);
+    }
+}
+
+/// Asks `holds` at once and after each change of the membership. Returns false if it is still false after `limit`.
+inline task<bool> wait_for_membership(peer* self, function_ref<bool()> holds, duration limit) {
+    try {
+        co_await timeout(watch_members_until(self, holds), limit);
+    } catch (const error& e) {
+        if (e.code() != errc::timed_out) throw;
+        co_return false;
+    }
+    co_return true;
+}
 
 /// Returns once this peer knows each of the members, or knows that it has gone. It compares its table with that of the peer at
 /// `source`, because gossip takes several rounds.

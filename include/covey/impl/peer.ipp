@@ -127,51 +127,26 @@ COVEY_INLINE std::optional<peer_id> peer::main_peer() const {
 }
 
 COVEY_INLINE task<void> peer::wait_until_joined(time_span limit) {
-    const auto joined = [](peer& self) -> task<void> {
-        for (;;) {
-            const std::uint64_t seen = self.change_count();
-            if (self.m_state->membership->has_joined()) co_return;
-            {
-                const std::lock_guard lock(self.m_state->mutex);
-                if (self.m_state->refusal) throw error(*self.m_state->refusal);
-            }
-            co_await self.next_change(seen);
-        }
+    const auto has_joined = [this] {
+        if (m_state->membership->has_joined()) return true;
+        const std::lock_guard lock(m_state->mutex);
+        if (m_state->refusal) throw error(*m_state->refusal);
+        return false;
     };
-    bool timed_out = false;
-    try {
-        co_await timeout(joined(*this), limit);
-    } catch (const error& e) {
-        if (e.code() != errc::timed_out) throw;
-        timed_out = true;
-    }
-    if (timed_out) {
+    if (!co_await detail::wait_for_membership(this, has_joined, limit)) {
         std::string seeds;
         for (const std::string& seed : m_state->config.join) seeds += detail::concat({(seeds.empty() ? "" : ", "), seed});
         const std::string faults = m_state->membership->seed_faults();
         throw error(errc::unreachable,
                     detail::concat({"no member of cluster \"", m_state->config.cluster, "\" answered at ", seeds, " within ",
-                                    std::chrono::duration_cast<std::chrono::seconds>(limit).count(), " s; ", (faults.empty() ? "" : faults),
+                                    std::chrono::duration_cast<std::chrono::seconds>(limit).count(), " s; ", faults,
                                     (faults.empty() ? "" : "; "), "start one there first, or check the address"}));
     }
 }
 
 COVEY_INLINE task<void> peer::wait_for_members(std::size_t n, time_span limit) {
-    const auto enough = [](peer& self, std::size_t wanted) -> task<void> {
-        for (;;) {
-            const std::uint64_t seen = self.change_count();
-            if (self.members().size() >= wanted) co_return;
-            co_await self.next_change(seen);
-        }
-    };
-    bool timed_out = false;
-    try {
-        co_await timeout(enough(*this, n), limit);
-    } catch (const error& e) {
-        if (e.code() != errc::timed_out) throw;
-        timed_out = true;
-    }
-    if (timed_out) {
+    const auto are_enough = [this, n] { return members().size() >= n; };
+    if (!co_await detail::wait_for_membership(this, are_enough, limit)) {
         throw error(errc::timed_out, detail::concat({members().size(), " of ", n, " members had joined after ",
                                                      std::chrono::duration_cast<std::chrono::milliseconds>(limit).count(), " ms"}));
     }

@@ -37,9 +37,9 @@ public:
     signal_watch() {
         if (pipe2(m_pipe, O_CLOEXEC) != 0)
             throw error(errc::overloaded, detail::concat({"cannot create the signal pipe: ", std::strerror(errno)}));
-        write_end() = m_pipe[1];
-        stage() = early;
-        owner() = ::getpid();
+        write_end = m_pipe[1];
+        stage = early;
+        owner = ::getpid();
         struct sigaction action{};
         action.sa_handler = &signal_watch::handle;
         action.sa_flags = SA_RESTART;
@@ -49,7 +49,7 @@ public:
     /// `serves`: then only what waits for `told` is to end, for what is handed over to others needs the rest of the peer. `is_patient`: a second
     /// signal does not end the process.
     void begin(peer& self, bool serves, bool is_patient) {
-        stage() = watched;
+        stage = watched;
         m_serves = serves;
         m_is_patient = is_patient;
         m_thread = std::thread([this, &self] { watch(self); });
@@ -61,7 +61,7 @@ public:
             handle(0);
             m_thread.join();
         }
-        write_end() = -1;
+        write_end = -1;
         ::close(m_pipe[0]);
         ::close(m_pipe[1]);
     }
@@ -71,30 +71,22 @@ public:
     event& told() noexcept { return m_told; }
 
 private:
-    static std::atomic<int>& write_end() noexcept {
-        static std::atomic<int> fd{-1};
-        return fd;
-    }
     enum stages { early, told_early, watched };
-    static std::atomic<stages>& stage() noexcept {
-        static std::atomic<stages> now{early};
-        return now;
-    }
-    static std::atomic<pid_t>& owner() noexcept {
-        static std::atomic<pid_t> pid{0};
-        return pid;
-    }
+
+    static inline std::atomic<int> write_end{-1};
+    static inline std::atomic<stages> stage{early};
+    static inline std::atomic<pid_t> owner{0};
     static void handle(int number) {
-        if (::getpid() != owner().load()) {  // a forked child shares the pipe, but has no peer
+        if (::getpid() != owner.load()) {  // a forked child shares the pipe, but has no peer
             std::signal(number, SIG_DFL);
             ::raise(number);
             return;
         }
         stages now = early;
-        if (!stage().compare_exchange_strong(now, told_early) && now == told_early) _exit(128 + number);
+        if (!stage.compare_exchange_strong(now, told_early) && now == told_early) _exit(128 + number);
         const int saved = errno;
         const auto byte = static_cast<unsigned char>(number);
-        static_cast<void>(!::write(write_end().load(), &byte, 1));
+        static_cast<void>(!::write(write_end.load(), &byte, 1));
         errno = saved;
     }
     void watch(peer& self) {
@@ -232,11 +224,9 @@ inline void flush_output_by_line() {
 
 inline constexpr duration main_join_limit = std::chrono::seconds(10);
 
-inline task<void> wait_until_set(event& which) { co_await which.wait(); }
-
 /// The same, but not after this process was told to end, or has lost the GPU that it is there for: 1. Nor after it was `idle`: 0.
 inline task<int> serve_until(peer& self, event& told, event& idle) {
-    const auto first = co_await when_any(serve_job(self), wait_until_set(idle), wait_until_set(told), wait_until_set(gpu_has_failed()));
+    const auto first = co_await when_any(serve_job(self), idle.wait(), told.wait(), gpu_has_failed().wait());
     co_return first.index() == 0 ? std::get<0>(first) : first.index() == 1 ? 0 : 1;
 }
 
@@ -251,23 +241,13 @@ inline bool are_all_there(const std::vector<member>& members, std::size_t peers)
     return there >= peers;
 }
 
-inline task<void> wait_for_all(peer& self, std::size_t peers) {
-    for (;;) {
-        const std::uint64_t seen = self.change_count();
-        if (are_all_there(self.members(), peers)) co_return;
-        co_await self.next_change(seen);
-    }
-}
-
 inline task<int> main_job(peer& self, unique_function<task<int>(peer&)>& main_task) {
     co_await self.wait_until_joined(main_join_limit);
     const char* const text = std::getenv("COVEY_PEERS");
     const std::size_t peers =
         text != nullptr && *text != '\0' ? std::max<std::size_t>(1, parse_count(text, "peers in COVEY_PEERS", 0, 2'000'000)) : 0;
-    try {
-        co_await timeout(wait_for_all(self, peers), std::chrono::seconds(30));
-    } catch (const error& e) {
-        if (e.code() != errc::timed_out) throw;
+    const auto are_there = [&] { return are_all_there(self.members(), peers); };
+    if (!co_await wait_for_membership(&self, are_there, std::chrono::seconds(30))) {
         self.env().log(log_level::warning, detail::concat({"starting with fewer peers than asked for: ", self.members().size(),
                                                            " members (including GPU processes) joined within 30 s"}));
     }

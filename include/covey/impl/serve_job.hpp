@@ -3,6 +3,7 @@
 
 #include <covey/core/detail/concat.hpp>
 #include <covey/core/detail/pause_file.hpp>
+#include <covey/impl/first_members.hpp>
 #include <covey/peer.hpp>
 #include <covey/task/timeout.hpp>
 
@@ -16,14 +17,6 @@ namespace covey::detail {
 
 // NOLINTBEGIN(cppcoreguidelines-avoid-reference-coroutine-parameters): a peer outlives its coroutines
 inline constexpr duration serve_join_limit = std::chrono::hours(24);  // whoever serves may be started first
-
-inline task<void> wait_for_main_after(peer& self, peer_id gone) {
-    for (;;) {
-        const std::uint64_t seen = self.change_count();
-        if (self.main_peer() != gone) co_return;
-        co_await self.next_change(seen);
-    }
-}
 
 /// Serves until the main peer of the job has gone: 0 if it left, 1 if it was lost. A main peer that was declared dead has five
 /// seconds to show that it is not, or as long as the launcher knows that it is alive.
@@ -42,12 +35,8 @@ inline task<int> serve_job(peer& self) {
         if (main && (now ? now->state() == member_state::left : !has_served)) {
             if (has_served) co_return 0;
             // It came and went before this peer heard of it; perhaps before this one was there, and there is another by now.
-            try {
-                co_await timeout(wait_for_main_after(self, *main), std::chrono::seconds(3));
-                continue;
-            } catch (const error& e) {
-                if (e.code() != errc::timed_out) throw;
-            }
+            const auto has_other_main = [&] { return self.main_peer() != *main; };
+            if (co_await wait_for_membership(&self, has_other_main, std::chrono::seconds(3))) continue;
             co_return 0;
         }
         if (!main || (now && now->is_live())) {

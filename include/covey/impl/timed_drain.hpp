@@ -60,7 +60,6 @@ private:
         m_objects_ended.set();
         co_return in_time;
     }
-    task<void> wait_for_objects() { co_await m_objects_ended.wait(); }
 
     static task<void> run_hooks(call_service* calls, std::shared_ptr<event> ended) {
         try {
@@ -70,18 +69,17 @@ private:
         }
         ended->set();
     }
-    task<void> wait_for_hooks() { co_await m_hooks_ended->wait(); }
     task<bool> await_hooks() {
         // One of the hooks also takes the objects that nobody has taken yet, but it needs a worker and has less time.
         const duration head_start = std::min<duration>(m_limit / 16, std::chrono::seconds(1));
-        co_await until(m_calls.env().now() + head_start, wait_for_objects());
+        co_await until(m_calls.env().now() + head_start, as_task(m_objects_ended.wait()));
         task_context on_workers = m_calls.root_context();
         on_workers.stop = {};
         m_calls.run_detached(run_hooks(&m_calls, m_hooks_ended), on_workers);
-        const bool has_ended = co_await until(m_half, wait_for_hooks());
+        const bool has_ended = co_await until(m_half, as_task(m_hooks_ended->wait()));
         if (has_ended) co_return true;
         evict();
-        co_return co_await until(m_end, wait_for_hooks());
+        co_return co_await until(m_end, as_task(m_hooks_ended->wait()));
     }
 
     void evict() { m_calls.evict_calls(m_limit / 4); }
