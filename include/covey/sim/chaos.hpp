@@ -14,32 +14,6 @@
 
 namespace covey::sim {
 
-/// What faults are done to: a fleet, or whole peers on a simulation. Hosts that the world does not have are not named.
-class fault_world {
-public:
-    virtual ~fault_world() = default;
-    /// The network between the hosts.
-    virtual network& net() = 0;
-    virtual time_point now() const = 0;
-    /// Calls `what` after so much virtual time.
-    virtual void call_after(duration delay, unique_function<void()> what) = 0;
-    /// Without effect where nothing runs, or where something runs already.
-    virtual void kill(host_index h) = 0;
-    /// As the functions of these names of fleet. @{
-    virtual void start(host_index h, comeback how) = 0;
-    virtual void leave(host_index h) = 0;
-    virtual void pause(host_index h, duration span) = 0;
-    virtual void slow(host_index h, duration service) = 0;
-    virtual void set_drift(host_index h, std::int64_t ppm) = 0;
-    virtual void step_clock(host_index h, duration forward) = 0;
-    virtual void set_table_digest(host_index h, std::uint64_t digest) = 0;
-    /// @}
-    /// A datagram from somebody without a key.
-    virtual void forge(host_index h) = 0;
-    /// See host::hold_worker. Does nothing in a world that runs no user code.
-    virtual void hold_worker([[maybe_unused]] host_index h, [[maybe_unused]] duration span) {}
-};
-
 /// Plays one schedule. It outlives what it has planned in the world, which is all over after `length`.
 class fault_player {
 public:

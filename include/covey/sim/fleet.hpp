@@ -19,10 +19,35 @@ namespace covey::sim {
 
 /// How a process that was killed comes back on its address.
 enum class comeback : std::uint8_t {
-    never,
     same_epoch,  ///< as who it was, having forgotten that it was there before
     new_epoch,   ///< as who it was, one epoch later
     new_id,      ///< as somebody else
+};
+
+/// What faults are done to: a fleet, or whole peers on a simulation. Hosts that the world does not have are not named.
+class fault_world {
+public:
+    virtual ~fault_world() = default;
+    /// The network between the hosts.
+    virtual network& net() = 0;
+    virtual time_point now() const = 0;
+    /// Calls `what` after so much virtual time.
+    virtual void call_after(duration delay, unique_function<void()> what) = 0;
+    /// Without effect where nothing runs, or where something runs already.
+    virtual void kill(host_index h) = 0;
+    /// As the functions of these names of fleet. @{
+    virtual void start(host_index h, comeback how) = 0;
+    virtual void leave(host_index h) = 0;
+    virtual void pause(host_index h, duration span) = 0;
+    virtual void slow(host_index h, duration service) = 0;
+    virtual void set_drift(host_index h, std::int64_t ppm) = 0;
+    virtual void step_clock(host_index h, duration forward) = 0;
+    virtual void set_table_digest(host_index h, std::uint64_t digest) = 0;
+    /// @}
+    /// A datagram from somebody without a key.
+    virtual void forge(host_index h) = 0;
+    /// See host::hold_worker. Does nothing in a world that runs no user code.
+    virtual void hold_worker([[maybe_unused]] host_index h, [[maybe_unused]] duration span) {}
 };
 
 /// Told of everything that happens in a fleet. It must not throw and must not call the fleet's changing functions.
@@ -48,8 +73,6 @@ struct fleet_options {
     faults network{};                         ///< what the network does from the beginning
     /// The first ones, through which everybody joins.
     host_index seeds = 3;
-    /// Every machine's clock begins at a time of its own and drifts by up to 200 ppm: a moment that travels would show.
-    bool own_clocks = true;
     /// Counted as sent with each datagram: headers and what sealing adds.
     std::size_t datagram_overhead = 0;
     /// Events kept in words for `trace().tail()`.
@@ -58,7 +81,8 @@ struct fleet_options {
 
 /// Everything follows from the options. A host is a machine with an address; at most one process, a member, runs on it.
 /// Hosts that do not exist yet come into being when they are named, 16 million at most. One thread; watches outlive it.
-class fleet {
+/// Every machine's clock begins at a time of its own and drifts by up to 200 ppm: a moment that travels would show.
+class fleet final : public fault_world {
 public:
     static constexpr std::uint16_t port = 7400;  ///< on which all members listen
     /// Datagrams that wait for a paused or slow process; what comes on top is lost.
@@ -80,26 +104,26 @@ public:
 
     /// Starts a process on a host, for the first time as a member with a new id. It joins through the seeds.
     /// Without effect where one runs.
-    void start(host_index h, comeback how = comeback::new_id);
+    void start(host_index h, comeback how = comeback::new_id) override;
     /// The process is gone at once; its machine refuses connections. To make a machine silent, isolate it as well.
-    void kill(host_index h);
+    void kill(host_index h) override;
     /// It says goodbye; its process ends when that is said.
-    void leave(host_index h);
+    void leave(host_index h) override;
     /// It does nothing for that long; its kernel goes on.
-    void pause(host_index h, duration span);
+    void pause(host_index h, duration span) override;
     /// From now on every event takes it `service`, and the next one waits; zero: no time, as at first. What it has taken
     /// already keeps its moment.
-    void slow(host_index h, duration service) { at(h).service = service; }
+    void slow(host_index h, duration service) override { at(h).service = service; }
     /// Throws errc::bad_argument beyond drifting_clock::drift_ppm_max.
-    void set_drift(host_index h, std::int64_t ppm);
+    void set_drift(host_index h, std::int64_t ppm) override;
     /// Its clock jumps ahead, as after a machine's sleep.
-    void step_clock(host_index h, duration forward);
+    void step_clock(host_index h, duration forward) override;
     /// What processes that start on this host say about their function table.
-    void set_table_digest(host_index h, std::uint64_t digest) { at(h).table_digest = digest; }
+    void set_table_digest(host_index h, std::uint64_t digest) override { at(h).table_digest = digest; }
     /// Hands a datagram that no member sent to whoever runs there, as if it came from `from`.
     void forge(host_index h, host_index from, bytes_view bytes);
     /// As somebody without a key would: noise, cut-off datagrams, old ones again.
-    void forge(host_index h);
+    void forge(host_index h) override;
 
     /// Runs the next thing that happens. False: nothing is left.
     bool step();
@@ -117,9 +141,9 @@ public:
         return done();
     }
     /// Calls `what` after so much virtual time.
-    void call_after(duration delay, unique_function<void()> what);
+    void call_after(duration delay, unique_function<void()> what) override;
 
-    time_point now() const noexcept { return m_now; }
+    time_point now() const noexcept override { return m_now; }
     /// That it was made with.
     std::uint64_t seed() const noexcept { return m_options.seed; }
     /// Those that were named so far.
@@ -146,7 +170,7 @@ public:
     }
 
     /// Its faults, partitions and clogs.
-    network& net() noexcept { return m_network; }
+    network& net() noexcept override { return m_network; }
     /// What the members send.
     traffic_meter& traffic() noexcept { return m_traffic; }
     /// What has happened so far.
@@ -183,7 +207,7 @@ private:
     };
     /// Something on its way: the bytes of a datagram or of a stream, or a failure with nothing in it.
     struct parcel {
-        byte_buffer bytes;
+        byte_buffer bytes{};
         host_index from = no_host;  // of a failure: to whom it was sent
         std::uint32_t life = 0;     // of its receiver, where only that one may have it; else 0
         std::uint8_t copies = 1;

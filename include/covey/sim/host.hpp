@@ -141,13 +141,12 @@ private:
     void on_timer(timer& t);
 
     bool is_here(const endpoint& e) const noexcept;
-    std::uint16_t pick_port(const endpoint& local, const char* what, bool (host::*taken)(std::uint16_t) const);
+    using port_owner = host* (host::*)(std::uint16_t) const;
+    std::uint16_t pick_port(const endpoint& local, const char* what, port_owner owner);
     /// Returns the process on this machine that has bound the port for datagrams, or for streams. Null: none has. @{
     host* datagram_owner(std::uint16_t port) const noexcept;
     host* stream_owner(std::uint16_t port) const noexcept;
     /// @}
-    bool datagram_port_taken(std::uint16_t port) const { return datagram_owner(port) != nullptr; }
-    bool stream_port_taken(std::uint16_t port) const { return stream_owner(port) != nullptr; }
     void require_on(const char* what) const;
     void send(std::uint16_t from_port, const endpoint& to, bytes_view bytes);
     void deliver(std::uint16_t to_port, const endpoint& from, bytes_view bytes);

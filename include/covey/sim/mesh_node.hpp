@@ -16,20 +16,11 @@ namespace covey::sim {
 /// What a member reported of another, or (rejoined) of itself.
 struct sighting {
     /// What was seen.
-    enum class what : std::uint8_t { joined, suspected, alive_again, dead, left, rejoined, other };
-    what kind = what::other;  ///< which of them it was
-    peer_id subject;          ///< who it is about
+    using what = mesh::membership_event::what;
+    what kind{};      ///< which of them it was
+    peer_id subject;  ///< who it is about
     epoch_t epoch = 0;
     std::uint32_t incarnation = 0;
-};
-
-/// Who a member is: what its process was started with.
-struct mesh_identity {
-    peer_id id;
-    epoch_t epoch = 1;
-    endpoint address;
-    std::string name;
-    std::uint64_t table_digest = 0;  ///< of the function table that it says it has
 };
 
 /// One member as a fleet runs it: a mesh::machine, and what it was made of.
@@ -41,8 +32,8 @@ public:
     static common make_common() { return std::make_shared<mesh::record_pool>(); }
 
     /// `seed`: all that is random follows from it.
-    mesh_node(const mesh::config& how, const mesh_identity& who, std::uint64_t seed, const common& shared)
-        : m_bounds(how), m_machine(how, record(who), cluster(), seed, shared) {}
+    mesh_node(const mesh::config& how, const mesh::member_info& who, std::uint64_t seed, const common& shared)
+        : m_bounds(how), m_machine(how, who, cluster(), seed, shared) {}
 
     /// Begins, and asks the seeds for the others.
     void start(time_point now, std::span<const endpoint> seeds) {
@@ -76,7 +67,7 @@ public:
             } else if (auto* s = std::get_if<mesh::send_stream>(&*o)) {
                 sink.stream(s->to, std::move(s->bytes));
             } else if (auto* e = std::get_if<mesh::membership_event>(&*o)) {
-                sink.seen(sighting{kind_of(e->kind), e->subject.id(), e->subject.epoch(), e->subject.incarnation()});
+                sink.seen(sighting{e->kind, e->subject.id(), e->subject.epoch(), e->subject.incarnation()});
             } else if (auto* n = std::get_if<mesh::note>(&*o)) {
                 sink.said(n->level, n->line);
             }
@@ -149,34 +140,6 @@ public:
 
 private:
     static cluster_id cluster() { return cluster_id::from_name("fleet"); }
-    static mesh::member_info record(const mesh_identity& who) {
-        mesh::member_info info;
-        info.id = who.id;
-        info.epoch = who.epoch;
-        info.address = who.address;
-        info.name = who.name;
-        info.table_digest = who.table_digest;
-        return info;
-    }
-    static sighting::what kind_of(mesh::membership_event::what kind) noexcept {
-        using from = mesh::membership_event::what;
-        switch (kind) {
-            case from::joined: return sighting::what::joined;
-            case from::suspected: return sighting::what::suspected;
-            case from::alive_again: return sighting::what::alive_again;
-            case from::dead: return sighting::what::dead;
-            case from::left: return sighting::what::left;
-            case from::rejoined: return sighting::what::rejoined;
-            case from::unreachable:
-            case from::flaky:
-            case from::steady:
-            case from::partition_suspected:
-            case from::healed:
-            case from::updated:
-            case from::missed: break;
-        }
-        return sighting::what::other;
-    }
 
     struct bounds {
         std::size_t members_max, tombstones_max;

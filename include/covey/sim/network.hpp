@@ -103,7 +103,7 @@ public:
 private:
     struct rule {
         rule_id id = 0;
-        std::vector<bool> a, b;  // by host; an isolated host is `a` alone with `b_is_rest`
+        std::vector<bool> a{}, b{};  // by host; an isolated host is `a` alone with `b_is_rest`
         bool b_is_rest = false;
         bool one_way = false;
         bool is_clog = false;

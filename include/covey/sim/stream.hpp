@@ -43,7 +43,7 @@ public:
 
 private:
     struct segment {
-        byte_buffer bytes;
+        byte_buffer bytes{};
         bool last = false;      // the other end closed; nothing follows
         std::error_code why{};  // set: a reset
     };

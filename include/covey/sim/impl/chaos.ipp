@@ -192,26 +192,6 @@ COVEY_SIM_INLINE void fault_player::end_fault(std::size_t i) {
 
 namespace detail {
 
-class fleet_world final : public fault_world {
-public:
-    explicit fleet_world(fleet& f) : m_fleet(f) {}
-    network& net() override { return m_fleet.net(); }
-    time_point now() const override { return m_fleet.now(); }
-    void call_after(duration delay, unique_function<void()> what) override { m_fleet.call_after(delay, std::move(what)); }
-    void kill(host_index h) override { m_fleet.kill(h); }
-    void start(host_index h, comeback how) override { m_fleet.start(h, how); }
-    void leave(host_index h) override { m_fleet.leave(h); }
-    void pause(host_index h, duration span) override { m_fleet.pause(h, span); }
-    void slow(host_index h, duration service) override { m_fleet.slow(h, service); }
-    void set_drift(host_index h, std::int64_t ppm) override { m_fleet.set_drift(h, ppm); }
-    void step_clock(host_index h, duration forward) override { m_fleet.step_clock(h, forward); }
-    void set_table_digest(host_index h, std::uint64_t digest) override { m_fleet.set_table_digest(h, digest); }
-    void forge(host_index h) override { m_fleet.forge(h); }
-
-private:
-    fleet& m_fleet;
-};
-
 inline double in_seconds(duration d) { return std::chrono::duration<double>(d).count(); }
 
 /// The phases of one run, in order; each says what failed, or nothing.
@@ -222,8 +202,7 @@ public:
           m_result(result),
           m_fleet(options.fleet),
           m_checks(m_fleet),
-          m_world(m_fleet),
-          m_player(m_world, options.faults, options.length) {
+          m_player(m_fleet, options.faults, options.length) {
         m_fleet.watch(m_checks);
     }
 
@@ -298,7 +277,6 @@ private:
     chaos_result& m_result;
     fleet m_fleet;
     invariants m_checks;
-    fleet_world m_world;
     fault_player m_player;
 };
 

@@ -154,14 +154,6 @@ inline fault parse_fault(std::string_view text) {
     return f;
 }
 
-/// Those of the same moment stay in order. (std::stable_sort of GCC 12 calls what clang 19 warns of.)
-inline void sort_by_time(fault_schedule& faults) {
-    const auto earlier = [](const fault& x, const fault& y) { return x.at < y.at; };
-    for (auto next = faults.begin(); next != faults.end(); ++next) {
-        std::rotate(std::upper_bound(faults.begin(), next, *next, earlier), next, next + 1);
-    }
-}
-
 /// Draws the faults of one seed.
 class fault_drawer {
 public:
@@ -185,7 +177,7 @@ public:
             for (std::uint64_t i = 0; i < busy && faults.size() < most; ++i) faults.push_back(one(fault_kind::busy));
         }
         if (m_shape.max_firewall_faults != 0) draw_firewalls(faults);
-        sort_by_time(faults);
+        std::ranges::stable_sort(faults, {}, &fault::at);
         return faults;
     }
 
@@ -355,7 +347,7 @@ COVEY_SIM_INLINE fault_schedule parse_schedule(std::string_view text) {
         while (!one.empty() && one.back() == ' ') one.remove_suffix(1);
         if (!one.empty()) faults.push_back(detail::parse_fault(one));
     }
-    detail::sort_by_time(faults);
+    std::ranges::stable_sort(faults, {}, &fault::at);
     return faults;
 }
 

@@ -26,7 +26,6 @@ COVEY_SIM_INLINE fleet::seat& fleet::at(host_index h) {
         const auto index = static_cast<host_index>(m_seats.size());
         seat& s = m_seats.emplace_back();
         s.clock = drifting_clock(m_now);
-        if (!m_options.own_clocks) continue;
         random_source own(hash_combine(hash_combine(m_options.seed, 4), index));
         // One draw a statement: compilers differ in the order in which they evaluate arguments.
         const std::chrono::seconds offset(own.below(100'000));
@@ -40,13 +39,13 @@ COVEY_SIM_INLINE void fleet::start(host_index h, comeback how) {
     if (s.node) return;
     ++s.life;
     const std::uint64_t own_seed = hash_combine(hash_combine(m_options.seed, 1000 + h), s.life);
-    if (how == comeback::new_id || how == comeback::never || !s.id) {
+    if (how == comeback::new_id || !s.id) {
         s.id = peer_id{(mix64(own_seed) << 24) | (std::uint64_t{h} + 1)};
         s.epoch = 1;
     } else if (how == comeback::new_epoch) {
         ++s.epoch;
     }
-    mesh_identity who;
+    mesh::member_info who;
     who.id = s.id;
     who.epoch = s.epoch;
     who.address = address_of(h);
@@ -270,9 +269,8 @@ COVEY_SIM_INLINE bool fleet::admit(const agenda::entry& e, seat& s) {
         s.waiting_bytes += bytes;
         if (m_parcels[payload].copies > 1) {
             // The other copy may find the process in time; this one is now in its receive buffer and goes with it.
-            parcel own;
+            parcel own{.from = m_parcels[payload].from};
             own.bytes.append(m_parcels[payload].bytes);
-            own.from = m_parcels[payload].from;
             release(payload);
             payload = put(std::move(own));
         }
@@ -379,19 +377,14 @@ COVEY_SIM_INLINE void fleet::send_datagram(host_index from, const endpoint& to, 
         m_trace.add(m_now, from, trace_kind::datagram_lost, bytes.size());
         return;
     }
-    parcel p;
-    p.bytes = std::move(bytes);
-    p.from = from;
-    p.copies = static_cast<std::uint8_t>(fate.copies);
-    const std::uint32_t index = put(std::move(p));
+    const std::uint32_t index = put({.bytes = std::move(bytes), .from = from, .copies = static_cast<std::uint8_t>(fate.copies)});
     for (unsigned i = 0; i < fate.copies; ++i) schedule(after(m_now, fate.delay[i]), happening::datagram, target, index);
 }
 
 COVEY_SIM_INLINE void fleet::forge(host_index h, host_index from, bytes_view bytes) {
     at(h);
-    parcel p;
+    parcel p{.from = from};
     p.bytes.append(bytes);
-    p.from = from;
     schedule(m_now, happening::datagram, h, put(std::move(p)));
 }
 
@@ -403,11 +396,7 @@ COVEY_SIM_INLINE void fleet::forge(host_index h) {
 
 COVEY_SIM_INLINE void fleet::fail_stream(host_index sender, host_index to, bool refused, time_point when) {
     if (node(sender) == nullptr) return;
-    parcel p;
-    p.from = to;
-    p.refused = refused;
-    p.life = m_seats[sender].life;
-    schedule(when, happening::stream_failed, sender, put(std::move(p)));
+    schedule(when, happening::stream_failed, sender, put({.from = to, .life = m_seats[sender].life, .refused = refused}));
 }
 
 COVEY_SIM_INLINE void fleet::send_stream(host_index from, const endpoint& to, byte_buffer&& bytes) {
@@ -429,11 +418,7 @@ COVEY_SIM_INLINE void fleet::send_stream(host_index from, const endpoint& to, by
         if (sent >= bytes.size()) break;
         total += m_network.delay(target, from);
     }
-    parcel p;
-    p.bytes = std::move(bytes);
-    p.from = from;
-    p.life = m_seats[target].life;
-    schedule(after(m_now, total), happening::stream, target, put(std::move(p)));
+    schedule(after(m_now, total), happening::stream, target, put({.bytes = std::move(bytes), .from = from, .life = m_seats[target].life}));
 }
 
 }  // namespace covey::sim

@@ -79,10 +79,7 @@ public:
 private:
     template <class F>
     event_queue::ticket later(duration delay, host_index on, F what) {
-        event e;
-        e.kind = event_kind::action;
-        e.host = on;
-        e.action = [self = shared_from_this(), what] { what(*self); };
+        event e{.kind = event_kind::action, .host = on, .action = [self = shared_from_this(), what] { what(*self); }};
         simulation& sim = m_from.m_sim;
         return sim.schedule(after(sim.now(), delay), std::move(e));
     }
@@ -130,9 +127,7 @@ private:
         m_pair = std::make_shared<stream_pair>(sim, m_from, local, *m_target, listener->local);
         m_from.add_stream(m_pair, stream_pair::client);
         m_target->add_stream(m_pair, stream_pair::server);
-        event accept;
-        accept.kind = event_kind::action;
-        accept.host = m_target->index();
+        event accept{.kind = event_kind::action, .host = m_target->index()};
         accept.action = [&sim, listener, pair = m_pair] {
             --listener->waiting;
             if (listener->owner == nullptr) {
@@ -223,12 +218,7 @@ COVEY_SIM_INLINE void host::hold_worker(duration span) noexcept {
 COVEY_SIM_INLINE void host::post_at(time_point when, std::coroutine_handle<> work, bool needs_worker) noexcept {
     assert(work);
     if (m_sim.refuses_this_thread() || !m_on) return;
-    event e;
-    e.kind = event_kind::work;
-    e.host = m_index;
-    e.target = work.address();
-    e.needs_worker = needs_worker;
-    m_sim.schedule(when, std::move(e));
+    m_sim.schedule(when, {.kind = event_kind::work, .host = m_index, .target = work.address(), .needs_worker = needs_worker});
 }
 
 COVEY_SIM_INLINE void host::arm(timer& t, time_point when) {
@@ -252,11 +242,7 @@ COVEY_SIM_INLINE void host::queue_timer(timer& t, time_point real, time_point no
         t.slot.index = detail::dead_timer;
         return;
     }
-    event e;
-    e.kind = event_kind::timer;
-    e.host = m_index;
-    e.target = &t;
-    const event_queue::ticket ticket = m_sim.schedule(m_clock.global(real), std::move(e));
+    const event_queue::ticket ticket = m_sim.schedule(m_clock.global(real), {.kind = event_kind::timer, .host = m_index, .target = &t});
     t.slot = {not_before, ticket.order, ticket.index};
 }
 
@@ -292,14 +278,14 @@ COVEY_SIM_INLINE void host::require_on(const char* what) const {
     if (!m_on) throw error(errc::shut_down, std::string(what) + " on " + m_name + ", which is switched off; restart it first");
 }
 
-/// The port asked for, or a free one. `taken` is null where ports need not be free.
-COVEY_SIM_INLINE std::uint16_t host::pick_port(const endpoint& local, const char* what, bool (host::*taken)(std::uint16_t) const) {
+/// The port asked for, or a free one. `owner` is null where ports need not be free.
+COVEY_SIM_INLINE std::uint16_t host::pick_port(const endpoint& local, const char* what, port_owner owner) {
     if (!is_here(local)) {
         throw error(errc::bad_address,
                     to_string(local) + " is no address of " + m_name + "; bind to " + to_string(address(local.port)) + " or 0.0.0.0");
     }
     if (local.port != 0) {
-        if (taken == nullptr || !(this->*taken)(local.port)) return local.port;
+        if (owner == nullptr || (this->*owner)(local.port) == nullptr) return local.port;
         throw error(errc::address_in_use,
                     to_string(local) + " is bound on " + m_name + " already, for " + what + "; take another port, or 0 for a free one");
     }
@@ -307,7 +293,7 @@ COVEY_SIM_INLINE std::uint16_t host::pick_port(const endpoint& local, const char
     for (int i = 0; i <= 65535 - first; ++i) {
         const std::uint16_t port = m_machine->m_next_port;
         m_machine->m_next_port = port == 65535 ? first : static_cast<std::uint16_t>(port + 1);
-        if (taken == nullptr || !(this->*taken)(port)) return port;
+        if (owner == nullptr || (this->*owner)(port) == nullptr) return port;
     }
     throw error(errc::address_in_use, "no port is free on " + m_name + " for " + what);
 }
@@ -315,7 +301,7 @@ COVEY_SIM_INLINE std::uint16_t host::pick_port(const endpoint& local, const char
 COVEY_SIM_INLINE std::unique_ptr<datagram_socket> host::open_datagram(const endpoint& local, std::shared_ptr<datagram_handler> handler) {
     require_on("open_datagram");
     auto port = std::make_shared<detail::datagram_port>();
-    port->port = pick_port(local, "datagrams", &host::datagram_port_taken);
+    port->port = pick_port(local, "datagrams", &host::datagram_owner);
     port->local = address(port->port);
     port->owner = this;
     port->handler = std::move(handler);
@@ -326,7 +312,7 @@ COVEY_SIM_INLINE std::unique_ptr<datagram_socket> host::open_datagram(const endp
 COVEY_SIM_INLINE std::unique_ptr<stream_listener> host::listen(const endpoint& local, accept_callback accepted) {
     require_on("listen");
     auto listener = std::make_shared<detail::listening>();
-    listener->port = pick_port(local, "streams", &host::stream_port_taken);
+    listener->port = pick_port(local, "streams", &host::stream_owner);
     listener->local = address(listener->port);
     listener->owner = this;
     listener->accepted = std::move(accepted);
@@ -360,11 +346,7 @@ COVEY_SIM_INLINE void host::send(std::uint16_t from_port, const endpoint& to, by
     }
     if (fate.copies == 0) m_sim.m_trace.add(m_sim.now(), m_index, trace_kind::datagram_lost, bytes.size());
     for (unsigned i = 0; i < fate.copies; ++i) {
-        event e;
-        e.kind = event_kind::datagram;
-        e.host = target->index();
-        e.to_port = to.port;
-        e.from = address(from_port);
+        event e{.kind = event_kind::datagram, .host = target->index(), .to_port = to.port, .from = address(from_port)};
         e.bytes = m_sim.take_buffer();
         e.bytes.append(bytes);
         m_sim.schedule(after(m_sim.now(), fate.delay[i]), std::move(e));

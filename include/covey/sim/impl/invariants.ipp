@@ -49,7 +49,8 @@ COVEY_SIM_INLINE void invariants::forget_dead(std::uint64_t process) {
 }
 
 COVEY_SIM_INLINE void invariants::on_sighting(time_point now, host_index observer, const sighting& s) {
-    if (s.kind == sighting::what::other) return;
+    using enum sighting::what;
+    if (s.kind != joined && s.kind != suspected && s.kind != alive_again && s.kind != dead && s.kind != left && s.kind != rejoined) return;
     // Its own rebirth is reported before the call is over, so before on_turn sees it.
     if (const mesh_node* n = m_fleet.node(observer); n != nullptr && n->id() == s.subject) {
         life& highest = m_highest[s.subject];

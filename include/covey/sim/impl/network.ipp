@@ -79,34 +79,17 @@ COVEY_SIM_INLINE network::rule_id network::add(rule r) {
 }
 
 COVEY_SIM_INLINE network::rule_id network::partition(std::span<const host_index> a, std::span<const host_index> b) {
-    rule r;
-    r.a = detail::members(a);
-    r.b = detail::members(b);
-    return add(std::move(r));
+    return add({.a = detail::members(a), .b = detail::members(b)});
 }
 
 COVEY_SIM_INLINE network::rule_id network::cut(std::span<const host_index> from, std::span<const host_index> to) {
-    rule r;
-    r.a = detail::members(from);
-    r.b = detail::members(to);
-    r.one_way = true;
-    return add(std::move(r));
+    return add({.a = detail::members(from), .b = detail::members(to), .one_way = true});
 }
 
-COVEY_SIM_INLINE network::rule_id network::isolate(host_index h) {
-    rule r;
-    r.a = detail::members({&h, 1});
-    r.b_is_rest = true;
-    return add(std::move(r));
-}
+COVEY_SIM_INLINE network::rule_id network::isolate(host_index h) { return add({.a = detail::members({&h, 1}), .b_is_rest = true}); }
 
 COVEY_SIM_INLINE network::rule_id network::clog(host_index a, host_index b, time_point until) {
-    rule r;
-    r.a = detail::members({&a, 1});
-    r.b = detail::members({&b, 1});
-    r.is_clog = true;
-    r.until = until;
-    return add(std::move(r));
+    return add({.a = detail::members({&a, 1}), .b = detail::members({&b, 1}), .is_clog = true, .until = until});
 }
 
 COVEY_SIM_INLINE network::rule_id network::firewall(host_index h, duration reply_window, bool refuses) {

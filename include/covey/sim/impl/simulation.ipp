@@ -156,8 +156,7 @@ COVEY_SIM_INLINE bool simulation::run_for(duration span) {
 }
 
 COVEY_SIM_INLINE void simulation::call_after(duration delay, unique_function<void()> what) {
-    event e;
-    e.kind = event_kind::action;
+    event e{.kind = event_kind::action};
     e.action = [this, run_it = std::move(what)] {
         m_trace.add(m_now, no_host, trace_kind::action);
         run_it();

@@ -23,9 +23,7 @@ COVEY_SIM_INLINE duration stream_pair::round_trip() const noexcept {
 
 /// Runs a member function as an event of the host of end s.
 COVEY_SIM_INLINE void stream_pair::on_host(unsigned s, duration delay, void (stream_pair::*what)(unsigned)) {
-    event e;
-    e.kind = event_kind::action;
-    e.host = m_ends[s].owner->index();
+    event e{.kind = event_kind::action, .host = m_ends[s].owner->index()};
     e.action = [self = shared_from_this(), s, what] { (self.get()->*what)(s); };
     m_sim.schedule(after(m_sim.now(), delay), std::move(e));
 }
@@ -91,11 +89,7 @@ COVEY_SIM_INLINE void stream_pair::flush(unsigned s) {
         return;
     }
     if (from.outbox.empty() && !from.close_waiting) return;
-    segment next;
-    next.bytes = std::move(from.outbox);
-    next.last = from.close_waiting;
-    from.close_waiting = false;
-    push(1 - s, after(m_sim.now(), *delay), std::move(next));
+    push(1 - s, after(m_sim.now(), *delay), {.bytes = std::move(from.outbox), .last = std::exchange(from.close_waiting, false)});
 }
 
 /// The path is cut: try again, each time after twice as long, as TCP does.
@@ -107,8 +101,7 @@ COVEY_SIM_INLINE void stream_pair::wait_for_path(unsigned s) {
         e.retry_after = network::retransmit_first;
     }
     e.retrying = true;
-    event again;
-    again.kind = event_kind::action;  // of no host: kernels retry for paused processes as well
+    event again{.kind = event_kind::action};  // of no host: kernels retry for paused processes as well
     again.action = [self = shared_from_this(), s] { self->retry(s); };
     m_sim.schedule(after(m_sim.now(), e.retry_after), std::move(again));
     e.retry_after = std::min(e.retry_after * 2, network::retransmit_max);
@@ -240,9 +233,7 @@ COVEY_SIM_INLINE std::shared_ptr<stream_handler> stream_pair::power_off(unsigned
     if (other.gone || other.told) return handler;
     const std::optional<duration> delay = m_sim.net().segment(e.owner->machine(), other.owner->machine(), 0, m_sim.now());
     if (delay) {
-        segment reset;
-        reset.why = std::make_error_code(std::errc::connection_reset);
-        push(1 - s, after(m_sim.now(), *delay), std::move(reset));
+        push(1 - s, after(m_sim.now(), *delay), {.why = std::make_error_code(std::errc::connection_reset)});
     } else if (other.unread > 0 && !other.retrying) {
         other.probing = true;  // what it wrote is never acknowledged: its kernel tries until it gives up or is told
         flush(1 - s);
