@@ -3,6 +3,7 @@
 
 #include <covey/call/chrome_trace.hpp>
 #include <covey/simulate/impl/job_cluster.hpp>
+#include <covey/simulate/impl/report.hpp>
 
 #include <algorithm>
 #include <cstdio>
@@ -89,11 +90,7 @@ private:
 
     std::string show(time_point now, const std::string& words) const {
         std::string line = concat({"after ", time_text(m_start == never ? duration() : now - m_start), ": ", words});
-        if (m_is_shown) {
-            static_cast<void>(std::fflush(stdout));
-            static_cast<void>(std::fprintf(stderr, "covey: %s\n", line.c_str()));
-        }
-        return line;
+        return m_is_shown ? print(std::move(line)) : line;
     }
 
     void add_span(time_point now, const std::string& words) {

@@ -49,45 +49,32 @@ public:
 }
 
 void apply_other(check_options& options, const setting& given) {
-    const std::string& name = given.name;
-    if (name == "seeds") {
-        options.seeds = given.number();
-    } else if (name == "first_seed") {
-        options.first_seed = given.number();
-    } else if (name == "peers") {
-        options.peers = given.count();
-    } else if (name == "peers_per_host") {
-        options.peers_per_host = given.count();
-    } else if (name == "max_faults") {
-        options.max_faults = given.count();
-    } else if (name == "max_fault_length") {
-        options.max_fault_length = given.length();
-    } else if (name == "time_limit") {
-        options.time_limit = given.length();
-    } else if (name == "max_blocking") {
-        options.max_blocking = given.length();
-    } else if (name == "max_events") {
-        options.max_events = given.number();
-    } else if (name == "max_restarts") {
-        options.max_restarts = given.count();
-    } else if (name == "checks_leaks") {
-        options.checks_leaks = given.number(1) != 0;
-    } else if (name == "checks_reproducibility") {
-        options.checks_reproducibility = given.number(1) != 0;
-    } else if (name == "max_call_time") {
-        options.max_call_time = given.length();
-    } else if (name == "aim") {
-        options.aim = given.role();
-    } else if (name == "keeps_going") {
-        options.keeps_going = given.number(1) != 0;
-    } else if (name == "has_launcher") {
-        options.has_launcher = given.number(1) != 0;
-    } else if (name == "trace_file" || name == "trace") {
+    bool is_known = false;
+    const auto is = [&](std::string_view name) {
+        is_known = is_known || given.name == name;
+        return given.name == name;
+    };
+    if (is("seeds")) options.seeds = given.number();
+    if (is("first_seed")) options.first_seed = given.number();
+    if (is("peers")) options.peers = given.count();
+    if (is("peers_per_host")) options.peers_per_host = given.count();
+    if (is("max_faults")) options.max_faults = given.count();
+    if (is("max_fault_length")) options.max_fault_length = given.length();
+    if (is("time_limit")) options.time_limit = given.length();
+    if (is("max_blocking")) options.max_blocking = given.length();
+    if (is("max_events")) options.max_events = given.number();
+    if (is("max_restarts")) options.max_restarts = given.count();
+    if (is("checks_leaks")) options.checks_leaks = given.number(1) != 0;
+    if (is("checks_reproducibility")) options.checks_reproducibility = given.number(1) != 0;
+    if (is("max_call_time")) options.max_call_time = given.length();
+    if (is("aim")) options.aim = given.role();
+    if (is("keeps_going")) options.keeps_going = given.number(1) != 0;
+    if (is("has_launcher")) options.has_launcher = given.number(1) != 0;
+    if (is("trace_file") || is("trace")) {
         if (given.value.empty()) throw error(errc::bad_argument, "simulation: trace needs a file, as in trace=run.json");
         options.trace_file = given.value;
-    } else {
-        refuse_setting(name);
     }
+    if (!is_known) refuse_setting(given.name);
 }
 
 }  // namespace

@@ -243,7 +243,7 @@ class crash_notice {
 public:
     explicit crash_notice(const std::string& text) noexcept : m_text(&text) {
         crash_notice* none = nullptr;
-        if (!installed().compare_exchange_strong(none, this)) return;  // a check on another thread has the handlers
+        if (!installed.compare_exchange_strong(none, this)) return;  // a check on another thread has the handlers
         [[maybe_unused]] static const int is_registered = std::atexit(&on_exit_call);
         struct sigaction action{};
         action.sa_handler = &on_signal;
@@ -253,30 +253,27 @@ public:
     crash_notice(const crash_notice&) = delete;
     crash_notice& operator=(const crash_notice&) = delete;
     ~crash_notice() {
-        if (installed().load() != this) return;
+        if (installed.load() != this) return;
         restore();
-        installed().store(nullptr);
+        installed.store(nullptr);
     }
 
 private:
     static constexpr std::array<int, 5> signals{SIGSEGV, SIGBUS, SIGFPE, SIGILL, SIGABRT};
 
-    static std::atomic<crash_notice*>& installed() noexcept {
-        static constinit std::atomic<crash_notice*> one{nullptr};
-        return one;
-    }
+    static inline constinit std::atomic<crash_notice*> installed{nullptr};
     void restore() const noexcept {
         for (std::size_t i = 0; i < signals.size(); ++i) ::sigaction(signals.at(i), &m_before.at(i), nullptr);
     }
     static void on_exit_call() {
-        const crash_notice* const self = installed().load();
+        const crash_notice* const self = installed.load();
         if (self == nullptr || simulated_system::current() == nullptr) return;
         static_cast<void>(std::fputs(self->m_text->c_str(), stderr));
         static_cast<void>(std::fflush(nullptr));
         ::_exit(1);
     }
     static void on_signal(int number) {
-        if (const crash_notice* const self = installed().load()) {
+        if (const crash_notice* const self = installed.load()) {
             static_cast<void>(::write(STDERR_FILENO, self->m_text->data(), self->m_text->size()) < 0);
             self->restore();
         }
