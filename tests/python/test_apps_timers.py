@@ -29,7 +29,7 @@ def test_a_constructor_that_a_call_starts_has_the_start_timeout():
         for hangs in (False, True, False):
             work = Work(Handler("answer", Model.answer), (), {}, lambda *outcome: outcome, Policy(), instances.choose((hangs,), {}))
             workers.add(work)
-            work.ended.wait()
+            work.take(None)
             print(*work.outcome)
     """
     late = "None the constructor of Model has not ended within its start_timeout of 1 s"

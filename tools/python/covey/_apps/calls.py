@@ -101,45 +101,37 @@ class Calls:
             work.end()
         return work
 
-    def run(self, prepare: Callable[[], Work], poll: Callable[[Work, bool], None], send: Callable[[list[Any]], None] | None = None) -> Work:
+    def run(self, prepare: Callable[[], Work], poll: Callable[[Work, list[bytes]], None]) -> Work:
         """Returns the last attempt of a call once that has ended.
 
         Args:
             prepare: Makes each attempt, because the function may change its arguments.
-            poll: Is called while it waits, with whether this is the first attempt. An exception cancels the call.
-            send: Gets what arrives in the channel of an attempt. Such a call is not repeated.
+            poll: Is called while it waits, with the new items of a stream, after which it is not repeated. An exception cancels the call.
         """
-        last, attempt = None, 0
-        while True:
-            work = prepare()
-            if work.ended.is_set():
-                break
+        last, attempt, has_had_items = None, 0, False
+        while not (work := prepare()).has_ended:
+            work.is_repeat = last is not None
             self.workers.add(work)
             try:
-                while work.items is not None and send is not None and (some := work.items.take(_POLL_S)) is not None:
-                    send(some) if some else self._check_wait(work, poll, attempt == 0)
-                while not work.ended.wait(_POLL_S):
-                    self._check_wait(work, poll, attempt == 0)
+                while (items := work.take(_POLL_S)) is not None:
+                    has_had_items |= bool(items)
+                    if self.workers.waits_in_vain(work) and self.workers.withdraw(work):
+                        work.outcome = work.encode(None, context.waits_for_itself(host.this.app))
+                    else:
+                        poll(work, items)
             except BaseException:
                 self.workers.cancel(work)
                 raise
             if last is not None and work.is_refused and not self.workers.is_stopping:
                 return last  # the next replica would begin to count anew, and a call that spoils each would never end
-            if not work.may_repeat or attempt >= work.policy.retries or (work.items is not None and work.items.has_had_items):
+            if not work.may_repeat or attempt >= work.policy.retries or has_had_items:
                 break
             last, due = work, time.monotonic() + work.policy.delay_after(attempt)
             while time.monotonic() < due or self.workers.is_running(work):
                 time.sleep(_POLL_S)
-                poll(work, False)
+                poll(work, [])
             attempt += 1
         return work
-
-    def _check_wait(self, work: Work, poll: Callable[[Work, bool], None], is_first: bool) -> None:
-        is_own = any(each[0] == host.this.app for each in work.context.get("chain", ()))
-        if is_own and self.workers.waits_in_vain(work) and self.workers.withdraw(work):
-            work.outcome = work.encode(None, context.waits_for_itself(host.this.app))
-        else:
-            poll(work, is_first)
 
     def commit(self, work: Work, only_flushes: bool = False) -> None:
         """Makes its outcome a failure unless the volumes get its files, or with `only_flushes`, the folders of the volumes."""

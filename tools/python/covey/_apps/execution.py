@@ -68,11 +68,15 @@ def _drain(work: Work, generator: Any) -> list[Any]:
 
 
 async def _drain_async(work: Work, generator: Any) -> list[Any]:
+    import asyncio
+
     async with contextlib.aclosing(generator):
         async for item in generator:
             work.add_item(item)
-            if work.items is not None:
-                await work.items.wait_for_room()
+            if work.encode_item is not None:
+                await asyncio.sleep(0)
+            while work.is_full():  # or the next item would block the event loop
+                await asyncio.sleep(0.005)
     return work.listed
 
 

@@ -5,13 +5,12 @@ import copy
 import functools
 import os
 import re
-from collections.abc import AsyncGenerator, AsyncIterable, Callable, Coroutine, Generator, Iterable, Mapping
+from collections.abc import AsyncGenerator, AsyncIterable, Callable, Coroutine, Generator, Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING, Any, Generic, Literal, NoReturn, ParamSpec, TypeVar, overload
 
 from .._control_errors import error_for
 from .._exceptions import CodeMismatchError, Error
 from . import context, host, mapping, stored_calls
-from .channel import Channel
 from .cluster import is_replica, shared_cluster
 from .commits import EARLIER_S, commit, commit_calls
 from .options import POLICY_OPTIONS, REPLICA_OPTIONS, Policy, check_count
@@ -128,45 +127,53 @@ class Function(Generic[P, R]):
             raise TypeError(f"{self._name} is called with JSON, so it takes no parameters, and no option but retries")
         return {"function": self._name, "arguments": args}
 
-    def _send(self, route: Route, token: str, body: bytes, stopper: Stopper | None, path: str = "/call") -> Any:
+    def _send(self, route: Route, token: str, body: bytes, stopper: Stopper, path: str = "/call") -> Iterator[Any]:
         return route.call(path, token, body, self._overrides.get("retries", self._target.retries), stopper)
 
-    def _call(self, args: tuple[Any, ...], kwargs: dict[str, Any], overrides: Overrides, stopper: Stopper | None) -> R:
+    def _call(self, args: tuple[Any, ...], kwargs: dict[str, Any], overrides: Overrides, stopper: Stopper) -> R:
         route, token = self._target.route(), self._target.token()
-        value: R = value_of(route, self._send(route, token, dump_json(self._encode(route, args, kwargs, overrides)), stopper), token)
+        [outcome] = self._send(route, token, dump_json(self._encode(route, args, kwargs, overrides)), stopper)
+        value: R = value_of(route, outcome, token)
         return value
 
     def call(self, /, *args: P.args, **kwargs: P.kwargs) -> R:
         """Runs it in a replica, and returns its result, which for a generator is a list. Ctrl-C cancels the call."""
-        return self._call(args, kwargs, self._context(args, kwargs), None)
+        return self._call(args, kwargs, self._context(args, kwargs), Stopper())
 
     async def call_async(self, /, *args: P.args, **kwargs: P.kwargs) -> R:
         """The same for asyncio. Cancelling the task cancels the call."""
         overrides = self._context(args, kwargs)
-        results = mapping.stream_async(lambda items, stopper: items.put(self._call(args, kwargs, overrides, stopper), 0))
+        results = mapping.stream_async(lambda put, stopper: put(self._call(args, kwargs, overrides, stopper)))
         async with contextlib.aclosing(results):
             value: R = await anext(results)
         return value
 
-    def _source(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> mapping.Source:
+    def _items(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Callable[[Stopper], Generator[Any, None, None]]:
         route, token = self._target.route(), self._target.token()
         body = dump_json(self._encode(route, args, kwargs, self._context(args, kwargs)))
 
-        def fill(items: Channel, stopper: Stopper) -> None:
-            stopper.on_item = lambda item: items.put(value_of(route, item, token), len(item["pickle"]))
-            rest = value_of(route, self._send(route, token, body, stopper, "/stream"), token)
-            if type(rest) is not list or rest:
-                raise TypeError(f"{self._name} is no generator; use its method call")
+        def read(stopper: Stopper) -> Generator[Any, None, None]:
+            for each in self._send(route, token, body, stopper, "/stream"):
+                if type(each) is list:
+                    yield value_of(route, each[0], token)
+                elif type(rest := value_of(route, each, token)) is not list or rest:
+                    raise TypeError(f"{self._name} is no generator; use its method call")
 
-        return fill
+        return read
 
     def stream(self, /, *args: P.args, **kwargs: P.kwargs) -> Generator[Any, None, None]:
         """Runs a generator in a replica, and yields its items as they come. It starts at the first `next`, and `close` cancels it."""
-        return mapping.stream(self._source(args, kwargs))
+        return self._items(args, kwargs)(Stopper())
 
     def stream_async(self, /, *args: P.args, **kwargs: P.kwargs) -> AsyncGenerator[Any, None]:
         """The same for `async for`."""
-        return mapping.stream_async(self._source(args, kwargs))
+        read = self._items(args, kwargs)
+
+        def fill(put: Callable[[Any], None], stopper: Stopper) -> None:
+            for each in read(stopper):
+                put(each)
+
+        return mapping.stream_async(fill)
 
     def _mapper(self, kwargs: Mapping[str, Any] | None, ordered: bool, returns_exceptions: bool, progress: bool) -> mapping.Mapper:
         token, common, overrides = self._target.token(), dict(kwargs or {}), self._context((), kwargs or {})
@@ -186,7 +193,7 @@ class Function(Generic[P, R]):
         def call(route: Route, body: bytes, stopper: Stopper) -> mapping.Ended:
             size = None
             try:
-                outcome = self._send(route, token, body, stopper)
+                [outcome] = self._send(route, token, body, stopper)
                 size = len(outcome.get("pickle") or str(outcome)) if isinstance(outcome, dict) else None
                 return mapping.Ended(value_of(route, outcome, token), None, size or 0)
             except Exception as error:  # noqa: BLE001

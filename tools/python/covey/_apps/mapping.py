@@ -11,12 +11,12 @@ from typing import Any, NamedTuple
 
 from .._bar import REDRAW_S, Bar
 from .._exceptions import RemoteTraceback
-from .channel import Channel
 from .routes import Stopper
 
 # Of the results that wait for an earlier one.
 _MAX_HELD = 10_000
 _MAX_HELD_BYTES = 64 << 20
+_MAX_UNREAD = 4  # items of an async stream
 _END = object()
 _short = reprlib.Repr()
 _short.maxstring = _short.maxother = 200
@@ -137,12 +137,12 @@ class Mapper:
     async def run_async(self, iterables: tuple[Iterable[Any] | AsyncIterable[Any], ...]) -> AsyncGenerator[Ended, None]:
         import asyncio
 
-        changed, wake = _async_event()
+        changed = asyncio.Event()
         sources = [aiter(each) if isinstance(each, AsyncIterable) else iter(each) for each in iterables]
         reading: asyncio.Task[tuple[Any, ...] | None] | None = None
         has_inputs = True
         try:
-            with self._running(iterables, wake):
+            with self._running(iterables, _on_loop(changed.set)):
                 while has_inputs or self._given < self._submitted:
                     changed.clear()
                     if reading is not None and reading.done():
@@ -170,56 +170,45 @@ async def _next_of_each(sources: list[Any]) -> tuple[Any, ...] | None:
     return None if ended else tuple(args)
 
 
-def _async_event() -> tuple[Any, Callable[[], None]]:
-    """Returns an event of the running loop, and a function with which any thread sets it."""
+def _on_loop(function: Callable[..., object]) -> Callable[..., None]:
+    """Returns a function with which any thread has the running loop call this one."""
     import asyncio
 
-    loop, event = asyncio.get_running_loop(), asyncio.Event()
+    loop = asyncio.get_running_loop()
 
-    def wake() -> None:
+    def schedule(*args: Any) -> None:
         with contextlib.suppress(RuntimeError):  # the loop has closed
-            loop.call_soon_threadsafe(event.set)
+            loop.call_soon_threadsafe(function, *args)
 
-    return event, wake
-
-
-Source = Callable[[Channel, Stopper], None]
+    return schedule
 
 
-@contextlib.contextmanager
-def _filling(source: Source, items: Channel) -> Generator[None, None, None]:
-    stopper = Stopper()
-    failures: list[BaseException] = []
+async def stream_async(source: Callable[[Callable[[Any], None], Stopper], object]) -> AsyncGenerator[Any, None]:
+    """Runs `source` on a thread, and yields what that passes to its first argument, which raises an Error once nobody reads."""
+    import asyncio
+
+    arrived, room, stopper = asyncio.Queue[Ended](), threading.Semaphore(_MAX_UNREAD), Stopper()
+    deliver = _on_loop(arrived.put_nowait)
+
+    def put(value: Any) -> None:
+        room.acquire()
+        stopper.check()
+        deliver(Ended(value))
 
     def fill() -> None:
         try:
-            source(items, stopper)
+            source(put, stopper)
+            deliver(Ended(_END))
         except BaseException as error:  # noqa: BLE001
-            failures.append(error)
-        items.close()
+            deliver(Ended(_END, error))
 
     threading.Thread(target=fill, daemon=True).start()
     try:
-        yield
+        while (item := await arrived.get()).value is not _END:
+            room.release()
+            yield item.value
     finally:
         stopper.stop()
-        items.close()
-    if failures:
-        raise failures[0]
-
-
-def stream(source: Source) -> Generator[Any, None, None]:
-    with _filling(source, items := Channel()):
-        while (some := items.take(None)) is not None:
-            yield from some
-
-
-async def stream_async(source: Source) -> AsyncGenerator[Any, None]:
-    changed, wake = _async_event()
-    with _filling(source, items := Channel(wake)):
-        while (some := items.take(0)) is not None:
-            if not some:
-                await changed.wait()
-                changed.clear()
-            for each in some:
-                yield each
+        room.release()
+    if item.error is not None:
+        raise item.error

@@ -11,7 +11,7 @@ import sys
 import threading
 import time
 import urllib.parse
-from collections.abc import Callable, Iterator
+from collections.abc import Generator, Iterator
 from typing import TYPE_CHECKING, Any
 
 from .._exceptions import CodeMismatchError, Error, ObjectLostError, ResourceError, TimedOutError, WorkerLostError
@@ -72,8 +72,6 @@ class Stopper:
     def __init__(self) -> None:
         self.stopped = threading.Event()
         self.obstacle = ""  # the latest reason why no replica could start
-        self.on_item: Callable[[Any], None] | None = None  # gets the items of a generator
-        self.has_had_items = False
         self._sockets: set[socket.socket] = set()
 
     def stop(self) -> None:
@@ -198,14 +196,14 @@ class Route:
 
     def _exchange(
         self, link: http.client.HTTPConnection, verb: str, path: str, token: str, body: bytes | None, stopper: Stopper
-    ) -> tuple[int, bytes, bool]:
+    ) -> Generator[Any, None, tuple[int, bytes, bool]]:
         headers = {"Content-Type": "application/json"} | ({"Authorization": f"Bearer {token}"} if token else {})
         try:
             with stopper.watching(link.sock):
                 with contextlib.suppress(BrokenPipeError, ConnectionResetError):  # a refusal may precede the end of the body
                     link.request(verb, f"/covey/{self.name}{path}", body, headers)
                 response = link.getresponse()
-                data = _read_lines(response, stopper) if response.headers["Content-Type"] == "application/x-ndjson" else response.read()
+                data = (yield from _read_lines(response)) if response.headers["Content-Type"] == "application/x-ndjson" else response.read()
         except BaseException:
             link.close()
             raise
@@ -217,8 +215,12 @@ class Route:
         return response.status, data, is_overload
 
     def request(self, verb: str, path: str, token: str, body: bytes | None = None, stopper: Stopper | None = None) -> Any:
-        """Returns the JSON of a successful answer. Only POST is not repeated once it may have arrived."""
-        stopper = stopper or Stopper()
+        """Returns the JSON of a successful answer."""
+        *_, answer = self._answers(verb, path, token, body, stopper or Stopper())
+        return answer
+
+    def _answers(self, verb: str, path: str, token: str, body: bytes | None, stopper: Stopper) -> Iterator[Any]:
+        """Yields the items that precede the answer, and then that. Only POST is not repeated once it may have arrived."""
         failing_since, pause = None, 0.02
         while True:
             began, status, limit, is_overload = time.monotonic(), 0, _RETRY_S, False
@@ -228,12 +230,13 @@ class Route:
                 cause, limit = str(error), _RETRY_S if isinstance(error, OSError) else _LISTING_S
             else:
                 try:
-                    status, data, is_overload = self._exchange(link, verb, path, token, body, stopper)
+                    status, data, is_overload = yield from self._exchange(link, verb, path, token, body, stopper)
                 except (OSError, http.client.HTTPException) as error:
                     status, cause = 502, f"the connection was lost ({error or type(error).__name__})"
                 else:
                     if status == 200:
-                        return self._parse(data)
+                        yield self._parse(data)
+                        return
                     cause = _cause_of(status, data)
             stopper.check()
             stopper.obstacle = cause if status == 503 and not is_overload else ""
@@ -249,14 +252,17 @@ class Route:
             stopper.stopped.wait(pause)
             pause = min(2 * pause, 1)
 
-    def call(self, path: str, token: str, body: bytes, retries: int, stopper: Stopper | None = None) -> Any:
-        """Returns the outcome of a call, which it repeats if the replica is lost before the first item."""
+    def call(self, path: str, token: str, body: bytes, retries: int, stopper: Stopper) -> Iterator[Any]:
+        """Yields a generator's items, each in a list, and then the outcome. It repeats a call whose replica is lost before the first."""
         while True:
             try:
-                return self.request("POST", path, token, body, stopper)
+                for each in self._answers("POST", path, token, body, stopper):
+                    retries = 0
+                    yield each
+                return
             except WorkerLostError:
                 self.has_lost_replica = True
-                if retries == 0 or (stopper is not None and stopper.has_had_items):
+                if retries == 0:
                     raise
                 retries -= 1
                 self.request("GET", "/hold?load=false", token, None, stopper)  # waits for a gateway and a replica
@@ -286,8 +292,8 @@ def print_output(number: int, text: str) -> None:
     print(text, end="", file=sys.stdout if number == 1 else sys.stderr, flush=True)
 
 
-def _read_lines(response: http.client.HTTPResponse, stopper: Stopper) -> bytes:
-    """Passes on the lines that carry a replica's output or a generator's items, and returns the last one, which has the outcome."""
+def _read_lines(response: http.client.HTTPResponse) -> Generator[Any, None, bytes]:
+    """Prints the lines that carry a replica's output, yields a generator's items, and returns the last line, which has the outcome."""
     for line in response:
         if not line.endswith(b"\n"):
             break
@@ -295,11 +301,10 @@ def _read_lines(response: http.client.HTTPResponse, stopper: Stopper) -> bytes:
             response.read()
             return line
         number, content = json.loads(line)
-        if number != 0:
+        if number == 0:
+            yield [content]
+        else:
             print_output(number, content)
-        elif stopper.on_item is not None:
-            stopper.has_had_items = True
-            stopper.on_item(content)
     raise http.client.IncompleteRead(b"")
 
 

@@ -5,14 +5,14 @@ import time
 
 from .._exceptions import Error
 from .periods import MINUTE_S
-from .routes import route_to, token_in
+from .routes import Stopper, route_to, token_in
 from .values import dump_json, pickled_call
 
 
 def _call(app: str, name: str, retries: int, token: str) -> int:
     route = route_to(app)
     body = dump_json(pickled_call(route.key(), app, name, ((), {})))
-    outcome = route.call(f"/call?fired={time.time_ns() // 1_000_000}", token, body, retries)
+    [outcome] = route.call(f"/call?fired={time.time_ns() // 1_000_000}", token, body, retries, Stopper())
     if outcome["status"] != 200:
         print(outcome.get("traceback", outcome["value"]), file=sys.stderr)
     return int(outcome.get("exit_code", outcome["status"] != 200))

@@ -20,7 +20,6 @@ from .._exceptions import Error
 from . import app_state, host, stored_calls
 from .app import Definition
 from .calls import Calls, Refusal, check_ended
-from .channel import Channel
 from .commits import describe_writes
 from .output import Output
 from .routes import KEY_SECRET, is_readable, token_in
@@ -172,7 +171,7 @@ class Request:
             outcome = {"status": 200, "pickle": dump_pickle(item, "an item")} | self._writes_since(began)
             return json.dumps([0, self._signed(outcome)]).encode() + b"\n"
 
-        self._run_call(lambda: dataclasses.replace(calls.prepare(call), items=Channel(), encode_item=encode_item), sends_output)
+        self._run_call(lambda: dataclasses.replace(calls.prepare(call), encode_item=encode_item), sends_output)
 
     def _run_call(self, prepare: Callable[[], Work], sends_output: bool, then: str = "") -> None:
         """The replica's output and a generator's items precede the outcome, as lines of JSON. `then` is "commit", "flush" or other."""
@@ -185,17 +184,17 @@ class Request:
             is_streaming = True
             self.send_lines(data, False)
 
-        def poll(work: Work, is_first: bool) -> None:
+        def poll(work: Work, items: list[bytes]) -> None:
             if self.has_left():
                 raise ConnectionAbortedError
             # The gateway may have a free replica by now. Waiting here first lets the call count as load.
             is_late = time.monotonic() - work.arrived > _HOLD_S + work.handler.max_wait
-            if is_first and is_late and self.server.definition.serving.replicas > 1 and calls.workers.withdraw(work):
+            if is_late and not work.is_repeat and self.server.definition.serving.replicas > 1 and calls.workers.withdraw(work):
                 raise Refusal(429, "the replica is busy; repeat the call")
-            if output is not None and work.is_started and (text := output.take()):
-                send_chunk(text)
+            if data := b"".join([output.take() if output is not None and work.is_started else b"", *items]):
+                send_chunk(data)
 
-        work = calls.run(prepare, poll, lambda items: send_chunk(b"".join([output.take() if output else b"", *items])))
+        work = calls.run(prepare, poll)
         if is_streaming and work.outcome is None:
             raise ConnectionAbortedError
         if then in ("commit", "flush") and work.outcome is not None:

@@ -9,7 +9,7 @@ import inspect
 import json
 import socket
 import typing
-from collections.abc import AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
@@ -26,7 +26,6 @@ from starlette.exceptions import HTTPException
 
 from .app import Definition
 from .calls import Calls, Refusal, check_ended
-from .channel import Channel
 from .conversion import describe_errors, plain
 from .mapping import stream_async
 from .routes import Stopper
@@ -163,18 +162,17 @@ class _Endpoint:
         def prepare() -> Work:
             own = {name: copy.deepcopy(each) if name in copied else each for name, each in arguments.items()}
             bound = inspect.BoundArguments(self._handler.signature, own)  # type: ignore[arg-type]
-            return Work(self._handler, bound.args, bound.kwargs, encode, calls.policy, items=Channel(), encode_item=encode_item)
+            return Work(self._handler, bound.args, bound.kwargs, encode, calls.policy, encode_item=encode_item)
 
-        def run(parts: Channel, stopper: Stopper) -> None:
-            def poll(work: Work, _: bool) -> None:
+        def run(put: Callable[[Any], None], stopper: Stopper) -> None:
+            def poll(work: Work, items: list[bytes]) -> None:
                 if stopper.stopped.is_set() or (disconnect.done() and calls.workers.withdraw(work)):
                     raise ConnectionAbortedError
+                if items:
+                    put(b"".join(items))
 
-            def send(items: list[bytes]) -> None:
-                parts.put(data := b"".join(items), len(data))
-
-            outcome = check_ended(calls.run(prepare, poll, send))
-            parts.put(outcome | {"refusal": outcome["error"] and calls.public_failure(self._handler.name, outcome["error"])}, 0)
+            outcome = check_ended(calls.run(prepare, poll))
+            put(outcome | {"refusal": outcome["error"] and calls.public_failure(self._handler.name, outcome["error"])})
 
         async def rest(part: Any) -> AsyncIterator[bytes]:
             async with contextlib.aclosing(parts):

@@ -102,7 +102,7 @@ class Workers:
     def withdraw(self, work: Work) -> bool:
         """Returns True if the call has not started, and now never will."""
         with self._changed:
-            if not work.is_started and not work.ended.is_set():
+            if not work.is_started and not work.has_ended:
                 self._waiting.remove(work)
                 work.end()
             return not work.is_started
@@ -113,6 +113,8 @@ class Workers:
 
     def waits_in_vain(self, work: Work) -> bool:
         """For a call that the function has made of itself. With one replica, it is exact: every running call waits for a waiting one."""
+        if all(each[0] != host.this.app for each in work.context.get("chain", ())):
+            return False
         with self._changed:
             awaited = {link[2] for each in self._waiting for link in each.context.get("chain", ())}
             is_blocked = sum(each.id in awaited for each in self._running()) == self._concurrency
@@ -127,8 +129,7 @@ class Workers:
         for each in self._running():
             if each.batch[0] is work:
                 each.interrupt(spares_thread=True)
-        if work.items is not None:
-            work.items.close()
+        work.end()
 
     def stop(self) -> None:
         """A signal handler may call it."""
