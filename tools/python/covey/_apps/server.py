@@ -39,41 +39,74 @@ def _refuse_constant(name: str) -> None:
     raise ValueError(f"{name} is not a number")
 
 
-class Request:
-    """One request for these routes. Its subclasses carry it."""
+class _Connection(http.server.BaseHTTPRequestHandler):
+    """It needs only the standard library."""
 
     server: "Server"
-    command: str
-    path: str
-    headers: Any
+    protocol_version = "HTTP/1.1"
+    disable_nagle_algorithm = True
+    _is_streaming = False
 
-    def has_left(self) -> bool:
-        raise NotImplementedError
+    def log_message(self, format: str, *args: Any) -> None:
+        pass
 
-    def send_json(self, status: int, value: Any) -> None:
-        raise NotImplementedError
+    def handle(self) -> None:
+        self.close_connection = False
+        with contextlib.suppress(ConnectionError):
+            if first := self.server.unanswered.pop(self.connection, None):
+                self.command, self.path, self.headers, body = first
+                self.close_connection = self.headers.get("Connection") == "close"
+                self._answer(body)
+            while not self.close_connection and not self.server.passes_on(self.connection):
+                self.handle_one_request()
 
-    def send_lines(self, data: bytes, is_last: bool) -> None:
+    def _has_left(self) -> bool:
+        try:
+            return is_readable(self.connection) and not self.connection.recv(1, socket.MSG_PEEK)
+        except OSError:
+            return True
+
+    def _send_json(self, status: int, value: Any) -> None:
+        body = json.dumps(value).encode()
+        self.close_connection |= status != 200 or self.server.is_retiring  # a refused request's body may be unread
+        reason = self.responses[status][0] if status in self.responses else "Refused"
+        head = f"HTTP/1.1 {status} {reason}\r\nContent-Type: application/json\r\nContent-Length: {len(body)}\r\n"
+        head += "Connection: close\r\n\r\n" if self.close_connection else "\r\n"
+        self.wfile.write(head.encode() + (b"" if self.command == "HEAD" else body))
+
+    def _send_lines(self, data: bytes, is_last: bool = False) -> None:
         """Sends a part of an answer with status 200 that has lines of JSON."""
-        raise NotImplementedError
+        head = b"" if self._is_streaming else b"HTTP/1.1 200 OK\r\nContent-Type: application/x-ndjson\r\nTransfer-Encoding: chunked\r\n\r\n"
+        self._is_streaming = not is_last
+        self.wfile.write(b"%b%x\r\n%b\r\n%b" % (head, len(data), data, b"0\r\n\r\n" if is_last else b""))
 
-    def answer(self, read_body: Callable[[], bytes]) -> None:
+    def _read_body(self) -> bytes:
+        if "Transfer-Encoding" in self.headers:
+            raise Refusal(411, "the request needs a Content-Length")
+        length = self.headers.get("Content-Length", "0")
+        if not (length.isascii() and length.isdigit()) or len(length) > 18 or int(length) > MAX_BODY_BYTES:
+            raise Refusal(413, TOO_LARGE)
+        return self.rfile.read(int(length))
+
+    def _answer(self, data: bytes | None = None) -> None:
         path, _, query = self.path.partition("?")
         try:
             try:
-                body = json.loads(read_body() or b"{}", parse_constant=_refuse_constant)
+                body = json.loads((self._read_body() if data is None else data) or b"{}", parse_constant=_refuse_constant)
             except (ValueError, RecursionError) as error:
                 raise Refusal(400, f"the body is not JSON: {error}") from None
             if path.startswith((f"/covey/{host.this.app}/", f"/covey/{host.this.app.partition('.')[0]}/")):
                 self._answer_caller(path.split("/")[3:], query, body)
             elif path == "/v2/health/ready":
-                self.send_json(200, {"ready": True})
+                self._send_json(200, {"ready": True})
             else:
                 raise Refusal(404, f"there is no such route; the app has: {' '.join(self.server.paths.values()) or 'none for the web'}")
         except Refusal as refusal:
             if refusal.status not in (423, 429) and "X-Forwarded-For" in self.headers:  # the others are part of normal operation
                 host.log(f"{self.command} {path!r:.200} was refused with status {refusal.status}: {str(refusal)!r:.1000}")
-            self.send_json(refusal.status, {"error": str(refusal)})
+            self._send_json(refusal.status, {"error": str(refusal)})
+
+    do_GET = do_HEAD = do_POST = do_PUT = do_DELETE = _answer
 
     def _answer_caller(self, parts: list[str], query: str, body: Any) -> None:
         server, is_run = self.server, bool(host.this.run_prefix)
@@ -88,29 +121,29 @@ class Request:
             case "POST", ["stream"]:
                 self._run_stream(self._admitted(self._checked(body)), is_run)
             case "POST", ["state"]:
-                self.send_json(200, self._signed(self._use_state(*load_pickle(self._checked(body)["pickle"]))))
+                self._send_json(200, self._signed(self._use_state(*load_pickle(self._checked(body)["pickle"]))))
             case "PUT", ["expire"]:
                 self._checked(body)
                 server.is_expired = True
-                self.send_json(200, None)
+                self._send_json(200, None)
             case "GET", ["about"]:
-                self.send_json(200, {"capacity": server.definition.capacity(), "paths": server.paths})
+                self._send_json(200, {"capacity": server.definition.capacity(), "paths": server.paths})
             case "GET", ["hold"]:
                 time.sleep(_HOLD_S if query == "load=true" else 0)
-                self.send_json(200, None)
+                self._send_json(200, None)
             case "GET", ["drain"]:
                 if "X-Forwarded-For" in self.headers:
                     raise Refusal(403, "only the replica's daemon may drain it")
-                self.send_json(200, server.spawned.request("drain"))
+                self._send_json(200, server.spawned.request("drain"))
             case "PUT", ["spawn", key]:
-                self.send_json(200, server.spawned.add(key, self._admitted(self._checked(body, takes_json=True))))
+                self._send_json(200, server.spawned.add(key, self._admitted(self._checked(body, takes_json=True))))
             case "GET", ["calls", handle]:
                 outcome = server.spawned.wait(handle)
-                self.send_json(200, outcome and self._signed(outcome))
+                self._send_json(200, outcome and self._signed(outcome))
             case "GET", ["calls", handle, "done"]:
-                self.send_json(200, server.spawned.request("done", handle))
+                self._send_json(200, server.spawned.request("done", handle))
             case "DELETE", ["calls", handle]:
-                self.send_json(200, server.spawned.request("cancel", handle))
+                self._send_json(200, server.spawned.request("cancel", handle))
             case _:
                 raise Refusal(404, "there is no such route")
 
@@ -177,84 +210,30 @@ class Request:
         """The replica's output and a generator's items precede the outcome, as lines of JSON. `then` is "commit", "flush" or other."""
         calls, began = self.server.calls, time.monotonic()
         output = self.server.output if sends_output else None
-        is_streaming = False
-
-        def send_chunk(data: bytes) -> None:
-            nonlocal is_streaming
-            is_streaming = True
-            self.send_lines(data, False)
 
         def poll(work: Work, items: list[bytes]) -> None:
-            if self.has_left():
+            if self._has_left():
                 raise ConnectionAbortedError
             # The gateway may have a free replica by now. Waiting here first lets the call count as load.
             is_late = time.monotonic() - work.arrived > _HOLD_S + work.handler.max_wait
             if is_late and not work.is_repeat and self.server.definition.serving.replicas > 1 and calls.workers.withdraw(work):
                 raise Refusal(429, "the replica is busy; repeat the call")
             if data := b"".join([output.take() if output is not None and work.is_started else b"", *items]):
-                send_chunk(data)
+                self._send_lines(data)
 
         work = calls.run(prepare, poll)
-        if is_streaming and work.outcome is None:
+        if self._is_streaming and work.outcome is None:
             raise ConnectionAbortedError
         if then in ("commit", "flush") and work.outcome is not None:
             calls.commit(work, only_flushes=then == "flush")
         outcome = self._signed(check_ended(work))
         if "pickle" in outcome:
             outcome |= stored_calls.hand_over() | self._writes_since(began)
-        text = output.take() if output is not None and not self.has_left() else b""
-        if is_streaming or text:
-            self.send_lines(text + json.dumps(outcome).encode() + b"\n", True)
+        text = output.take() if output is not None and not self._has_left() else b""
+        if self._is_streaming or text:
+            self._send_lines(text + json.dumps(outcome).encode() + b"\n", True)
         else:
-            self.send_json(200, outcome)
-
-
-class _Direct(Request, http.server.BaseHTTPRequestHandler):  # type: ignore[misc]
-    """It needs only the standard library."""
-
-    protocol_version = "HTTP/1.1"
-    disable_nagle_algorithm = True
-    _is_streaming = False
-
-    def log_message(self, format: str, *args: Any) -> None:
-        pass
-
-    def handle_one_request(self) -> None:
-        self.close_connection = self.server.passes_on(self.connection)
-        if not self.close_connection:
-            super().handle_one_request()
-
-    def has_left(self) -> bool:
-        try:
-            return is_readable(self.connection) and not self.connection.recv(1, socket.MSG_PEEK)
-        except OSError:
-            return True
-
-    def send_json(self, status: int, value: Any) -> None:
-        body = json.dumps(value).encode()
-        self.close_connection |= status != 200 or self.server.is_retiring  # a refused request's body may be unread
-        reason = self.responses[status][0] if status in self.responses else "Refused"
-        head = f"HTTP/1.1 {status} {reason}\r\nContent-Type: application/json\r\nContent-Length: {len(body)}\r\n"
-        head += "Connection: close\r\n\r\n" if self.close_connection else "\r\n"
-        self.wfile.write(head.encode() + (b"" if self.command == "HEAD" else body))
-
-    def send_lines(self, data: bytes, is_last: bool) -> None:
-        head = b"" if self._is_streaming else b"HTTP/1.1 200 OK\r\nContent-Type: application/x-ndjson\r\nTransfer-Encoding: chunked\r\n\r\n"
-        self._is_streaming = not is_last
-        self.wfile.write(b"%b%x\r\n%b\r\n%b" % (head, len(data), data, b"0\r\n\r\n" if is_last else b""))
-
-    def _read_body(self) -> bytes:
-        if "Transfer-Encoding" in self.headers:
-            raise Refusal(411, "the request needs a Content-Length")
-        length = self.headers.get("Content-Length", "0")
-        if not (length.isascii() and length.isdigit()) or len(length) > 18 or int(length) > MAX_BODY_BYTES:
-            raise Refusal(413, TOO_LARGE)
-        return self.rfile.read(int(length))
-
-    def _answer(self) -> None:
-        self.answer(self._read_body)
-
-    do_GET = do_HEAD = do_POST = do_PUT = do_DELETE = _answer
+            self._send_json(200, outcome)
 
 
 class Server(socketserver.ThreadingTCPServer):
@@ -264,13 +243,14 @@ class Server(socketserver.ThreadingTCPServer):
     request_queue_size = 4096
 
     def __init__(self, definition: Definition, calls: Calls, spawned: SpawnedCalls, output: Output | None) -> None:
-        super().__init__(("127.0.0.1", int(os.environ["PORT"])), _Direct)
+        super().__init__(("127.0.0.1", int(os.environ["PORT"])), _Connection)
         self.definition, self.calls, self.spawned, self.output = definition, calls, spawned, output
         self.paths = {name: definition.web_path(name) for name in calls.handlers if definition.serving.listen is not None}
         self.key, self.token = os.environ[KEY_SECRET], token_in()
         self.is_expired = self.is_retiring = False
         self._alarm, self._ring = os.pipe()
         self._open: set[Any] = set()
+        self.unanswered: dict[Any, tuple[str, str, Any, bytes]] = {}  # by connection, a request that another server has read
 
     def passes_on(self, connection: socket.socket) -> bool:
         """Returns whether another server has taken the connection, before its next request."""
@@ -321,7 +301,3 @@ class Server(socketserver.ThreadingTCPServer):
     def shutdown_request(self, request: Any) -> None:
         super().shutdown_request(request)
         self._open.discard(request)
-
-    def finish_request(self, request: Any, client_address: Any) -> None:
-        with contextlib.suppress(ConnectionError):
-            super().finish_request(request, client_address)

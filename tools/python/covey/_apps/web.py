@@ -10,7 +10,6 @@ import json
 import socket
 import typing
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 import fastapi
@@ -29,13 +28,12 @@ from .calls import Calls, Refusal, check_ended
 from .conversion import describe_errors, plain
 from .mapping import stream_async
 from .routes import Stopper
-from .server import TOO_LARGE, Request, Server
+from .server import TOO_LARGE, Server
 from .values import MAX_BODY_BYTES
 from .work import Handler, Work
 
 _LISTS = (list, tuple, set, frozenset, Sequence)
 _DEFAULT_TYPES = ("", "application/x-www-form-urlencoded", "text/plain")
-_MAX_THREADS = 4096
 _disconnect: contextvars.ContextVar["asyncio.Future[Any]"] = contextvars.ContextVar("covey.disconnect")
 
 
@@ -197,51 +195,37 @@ class _Endpoint:
         return Response() if is_empty else first["value"]
 
 
-class _Relayed(Request):
-    """A request for covey's own routes on a connection that uvicorn has. A thread answers it."""
-
-    def __init__(self, server: "WebServer", scope: dict[str, Any], send: Any, disconnect: "asyncio.Future[Any]") -> None:
-        self.server, self._loop, self._send_message, self._disconnect = server, server.loop, send, disconnect
-        self.command, self.headers = scope["method"], Headers(scope=scope)
-        self.path = f"{scope['path']}?{scope['query_string'].decode('latin-1')}"
-        self.reply: Response | None = JSONResponse({"error": "the replica has ended"}, 502)
-
-    def has_left(self) -> bool:
-        return self._disconnect.done()
-
-    def send_json(self, status: int, value: Any) -> None:
-        self.reply = Response(json.dumps(value), status, media_type="application/json")
-
-    def send_lines(self, data: bytes, is_last: bool) -> None:
-        if self.reply is not None:
-            self.reply, headers = None, [(b"content-type", b"application/x-ndjson")]
-            self._loop.finish(self._send_message({"type": "http.response.start", "status": 200, "headers": headers}))
-        self._loop.finish(self._send_message({"type": "http.response.body", "body": data, "more_body": not is_last}))
-
-
 class WebServer(Server):
-    """Gives a connection to uvicorn at its first web request. That runs on the event loop of the user's coroutines."""
+    """Gives a connection to uvicorn for its web requests, and takes it back for others. uvicorn runs on the loop of the user's coroutines."""
 
     def __init__(self, definition: Definition, calls: Calls, *more: Any) -> None:
         self._endpoints = {(path := definition.web_path(name)): _Endpoint(calls, each, path) for name, each in calls.handlers.items()}
-        self.loop, self._pool, state = calls.workers.loop, ThreadPoolExecutor(_MAX_THREADS), uvicorn.server.ServerState()
+        state = uvicorn.server.ServerState()
         config = uvicorn.Config(self._answer, interface="asgi3", ws="none", lifespan="off", log_level="warning", timeout_keep_alive=1 << 30)
         config.load()
-        self._protocol = functools.partial(config.http_protocol_class, config=config, server_state=state, app_state={})
+        self._protocol = functools.partial(config.http_protocol_class, config=config, server_state=state)
         self._passed_on = state.connections
         super().__init__(definition, calls, *more)
 
     def passes_on(self, connection: socket.socket) -> bool:
         async def connect(own: socket.socket) -> None:
-            await asyncio.get_running_loop().connect_accepted_socket(self._protocol, own)
+            state: dict[str, asyncio.Protocol] = {}  # each request gets a copy
+            state["covey"] = self._protocol(app_state=state)
+            await asyncio.get_running_loop().connect_accepted_socket(lambda: state["covey"], own)
 
         if not (start := connection.recv(32, socket.MSG_PEEK)) or start.partition(b" ")[2].startswith((b"/covey/", b"/v2/health/")):
             return False
-        self.loop.finish(connect(socket.socket(fileno=connection.detach())))
+        self.calls.workers.loop.finish(connect(socket.socket(fileno=connection.detach())))
         return True
 
     def has_connections(self) -> bool:
         return bool(self._passed_on) or super().has_connections()
+
+    def _take_back(self, transport: asyncio.Transport, scope: dict[str, Any], body: bytes) -> None:
+        (own := transport.get_extra_info("socket").dup()).setblocking(True)
+        transport.abort()
+        self.unanswered[own] = scope["method"], f"{scope['path']}?{scope['query_string'].decode('latin-1')}", Headers(scope=scope), body
+        self.process_request(own, scope["client"])
 
     async def _answer(self, scope: dict[str, Any], receive: Any, send: Any) -> None:
         async def send_message(message: dict[str, Any]) -> None:
@@ -258,20 +242,16 @@ class WebServer(Server):
             return
         unread, disconnect = [{"type": "http.request", "body": (body := bytes(data))}], asyncio.ensure_future(receive())
         _disconnect.set(disconnect)
+        transport = scope["state"].pop("covey").transport
         try:
             if len(body) > MAX_BODY_BYTES:
                 raise Refusal(413, TOO_LARGE)
             if (endpoint := self._endpoints.get(scope["path"])) is not None:
-                app = endpoint.choose(scope, body)
-            else:
-                request = _Relayed(self, scope, send_message, disconnect)
-                with contextlib.suppress(ConnectionError):
-                    await asyncio.get_running_loop().run_in_executor(self._pool, request.answer, lambda: body)
-                app = request.reply
+                await endpoint.choose(scope, body)(scope, receive_again, send_message)
+            elif not transport.is_closing():
+                self._take_back(transport, scope, body)
+                await disconnect  # or uvicorn would report that the request has no answer
         except Refusal as refusal:
-            app = JSONResponse({"error": str(refusal)}, refusal.status)
-        try:
-            if app is not None:
-                await app(scope, receive_again, send_message)
+            await JSONResponse({"error": str(refusal)}, refusal.status)(scope, receive_again, send_message)
         finally:
             disconnect.cancel()
