@@ -1,12 +1,10 @@
 """The instances of a replica's class, one for each set of parameters."""
 
-import contextlib
-import dataclasses
 import gc
 import inspect
 import os
 import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Container
 from typing import Any, NamedTuple, TypeVar
 
 from .digest import digest_of
@@ -59,12 +57,6 @@ class Choice(NamedTuple):
 DEFAULT = Choice(b"", (), {})
 
 
-@dataclasses.dataclass
-class _Kept:
-    instance: Any
-    users: int = 0
-
-
 class Instances:
     """Keeps up to `limit`, and more while calls use them. `finish` runs a coroutine. Thread-safe."""
 
@@ -74,11 +66,11 @@ class Instances:
         members = [each for base in kind.__mro__ for each in vars(base).items()]
         self._hooks = {name: None for name, each in members if inspect.isfunction(each) and hasattr(each, "_covey_on_exit")}
         self._mutex = threading.Lock()  # guards the next
-        self._kept: dict[bytes, _Kept] = {}  # the least recently used first
+        self._kept: dict[bytes, Any] = {}  # the least recently used first
         self._making = threading.Lock()
         self._has_default = not needs_arguments(kind)
         if self._has_default:
-            self._kept[DEFAULT.key] = _Kept(kind())
+            self._kept[DEFAULT.key] = kind()
 
     def choose(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Choice:
         """Raises TypeError."""
@@ -95,44 +87,37 @@ class Instances:
         usual = self._signature.parameters[name].default
         return value is usual or (type(value) is type(usual) and isinstance(value, str | int | float) and value == usual)
 
-    def _find(self, key: bytes) -> _Kept | None:
+    def _find(self, key: bytes) -> Any:
         with self._mutex:
-            if kept := self._kept.pop(key, None):
-                self._kept[key] = kept
-                kept.users += 1
-            return kept
+            if (instance := self._kept.pop(key, None)) is not None:
+                self._kept[key] = instance
+            return instance
 
-    @contextlib.contextmanager
-    def using(self, key: bytes, construct: Callable[[type], Any]) -> Iterator[Any]:
-        if (kept := self._find(key)) is None:
+    def get(self, key: bytes, construct: Callable[[type], Any], in_use: Callable[[], Container[bytes]]) -> Any:
+        """`in_use` returns the keys of all calls that have begun and not ended."""
+        if (instance := self._find(key)) is None:
             with self._making:
-                if (kept := self._find(key)) is None:
-                    self._evict()
-                    kept = _Kept(construct(self._kind), 1)
+                if (instance := self._find(key)) is None:
+                    self._shrink(self._limit - 1, in_use)
+                    instance = construct(self._kind)
                     with self._mutex:
-                        self._kept[key] = kept
-        try:
-            yield kept.instance
-        finally:
-            with self._mutex:
-                kept.users -= 1
+                        self._kept[key] = instance
+        return instance
 
-    def _evict(self) -> None:
+    def _shrink(self, limit: int, in_use: Callable[[], Container[bytes]]) -> None:
         with self._mutex:
-            idle = [key for key, each in self._kept.items() if not each.users]
-            dropped = [self._kept.pop(key) for key in idle[: max(len(self._kept) + 1 - self._limit, 0)]]
-        for each in dropped:
-            self._close(each)
+            idle = [key for key in self._kept if key not in in_use()]
+            dropped = [self._kept.pop(key) for key in idle[: max(len(self._kept) - limit, 0)]]
+        while dropped:
+            self._run_hooks(dropped.pop())
+            gc.collect()
 
-    def _close(self, kept: _Kept) -> None:
+    def _run_hooks(self, instance: Any) -> None:
         for name in self._hooks:
             try:
-                self._finish(getattr(kept.instance, name)())
+                self._finish(getattr(instance, name)())
             except BaseException as error:  # noqa: BLE001
                 report_failure(f"the exit hook {self._kind.__name__}.{name} has failed:\n{describe(error, self._folder)[-3500:]}")
-        kept.instance = None
-        gc.collect()
 
     def close(self) -> None:
-        while self._kept:
-            self._close(self._kept.popitem()[1])
+        self._shrink(0, lambda: ())

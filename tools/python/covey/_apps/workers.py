@@ -92,6 +92,9 @@ class Workers:
     def _running(self) -> list[Execution]:
         return [each for each in list(self._executions.values()) if not each.is_stuck]
 
+    def _used_instances(self) -> set[bytes]:
+        return {each.batch[0].instance.key for each in list(self._executions.values())}
+
     def _stop_when_idle(self) -> None:
         """The server would wait for the spawned calls that were refused, and only the replica's end gives those back."""
         while self._running():
@@ -242,8 +245,7 @@ class Workers:
                 if self.instances is None:
                     values = invoke(first.handler.function)
                 else:
-                    with self.instances.using(first.instance.key, construct) as instance:
-                        values = invoke(getattr(instance, first.handler.name))
+                    values = invoke(getattr(self.instances.get(first.instance.key, construct, self._used_instances), first.handler.name))
         except BaseException as error:  # noqa: BLE001
             self._check_gpus(has_failed=True)
             return execution.settle([None] * len(batch), error, is_void=self.is_stopping or first.is_cancelled)
