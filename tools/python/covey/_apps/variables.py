@@ -1,6 +1,7 @@
 """Finds the variables that a function uses, and compares and sends their values. Functions and classes count only by their names."""
 
 import contextlib
+import copyreg
 import functools
 import hashlib
 import importlib
@@ -93,31 +94,14 @@ class _Sender(pickle.Pickler):
         return _definition, _name_of(value)
 
 
-class _Finder(pickle.Pickler):
-    def __init__(self) -> None:
-        super().__init__(types.SimpleNamespace(write=len), 5, buffer_callback=lambda _: False)
-        self.code: list[Any] = []
-
-    def reducer_override(self, value: Any) -> Any:
-        self.code += [value] if _is_code(value) and is_users(getattr(value, "__module__", None)) else []
-        return NotImplemented
-
-
-def code_in(arguments: Sequence[Any]) -> list[Any]:
-    """Returns the user's functions and classes that their pickle names."""
-    if ATOMS.issuperset(map(type, arguments)):
-        return []
-    with contextlib.suppress(Exception):  # the call reports that
-        (finder := _Finder()).dump(arguments)
-    return finder.code
-
-
 class _Digest(pickle.Pickler):
     """Also finds the code in a value. What cannot be pickled counts by its type."""
 
-    def __init__(self, value: Any) -> None:
+    _is_strict = False
+
+    def __init__(self, value: Any, skips_arrays: bool = False) -> None:
         digest = hashlib.sha256()
-        super().__init__(types.SimpleNamespace(write=digest.update), 5)
+        super().__init__(types.SimpleNamespace(write=digest.update), 5, buffer_callback=lambda _: not skips_arrays)
         self.code: list[Any] = []
         self._root = value
         with contextlib.suppress(Exception):  # it is too deep, or another thread is changing it
@@ -135,14 +119,19 @@ class _Digest(pickle.Pickler):
             return str, _name_of(value), [value.__defaults__, *(_member(each, "cell_contents") for each in value.__closure__ or ())]
         if type(value).__module__ in ("covey.durable", "covey._apps.app"):  # the rest describes its process
             return str, (value.name, vars(value).get("_location"))
-        return self.reduce_other(value)
-
-    def reduce_other(self, value: Any) -> Any:
+        if self._is_strict or type(value) in copyreg.dispatch_table:
+            return NotImplemented
         try:
             reduced = value.__reduce_ex__(5)
         except Exception:  # noqa: BLE001
             return str, (type(value).__name__,)
         return (str, (reduced,)) if isinstance(reduced, str) else reduced
+
+
+def code_in(arguments: Sequence[Any]) -> list[Any]:
+    """Returns the user's functions and classes that their pickle names."""
+    found = [] if ATOMS.issuperset(map(type, arguments)) else _Digest(arguments, skips_arrays=True).code
+    return [each for each in found if is_users(getattr(each, "__module__", None))]
 
 
 class _Fingerprint(_Digest):
@@ -151,12 +140,11 @@ class _Fingerprint(_Digest):
     It gives up at what cannot be pickled.
     """
 
+    _is_strict = True
+
     def __init__(self, value: Any, folders: Sequence[str], script: str) -> None:
         self._folders, self._script = folders, script
         super().__init__(value)
-
-    def reduce_other(self, value: Any) -> Any:
-        return NotImplemented
 
     def persistent_id(self, value: Any) -> bytes | None:
         if type(value) is str or issubclass(type(value), os.PathLike):
