@@ -69,11 +69,11 @@ class Deadlines:
                 now = time.monotonic()
                 late = [(each, now - deadline, text) for each, (deadline, text) in self._watched.items() if deadline <= now]
             for each, by, text in late:
-                if each.claim():
-                    each.interrupt()
+                if not (each.is_interrupted and each.batch[0].has_ended):
                     for work in each.batch:
                         work.settle(None, TimedOutError(text, "timed_out"))
                         work.end()
+                    each.interrupt()
                 elif by > CLEANUP_S:
                     with self._mutex:
                         self._watched.pop(each, None)

@@ -91,19 +91,6 @@ class Execution:
         self._mutex = threading.Lock()  # guards the next two
         self._is_inside = False
         self._task: Any = None
-        self._claimed = threading.Lock()
-
-    def claim(self) -> bool:
-        """Returns True for only one of its end and its timeout."""
-        return self._claimed.acquire(blocking=False)
-
-    def settle(self, values: list[Any], error: BaseException | None, is_void: bool) -> list[Work]:
-        """Returns the calls, unless their timeout has ended them. With `is_void`, they get no outcome."""
-        if not self.claim():
-            return []
-        for work, value in () if is_void else zip(self.batch, values, strict=True):
-            work.settle(value, error)
-        return self.batch
 
     def interrupt(self, spares_thread: bool = False) -> None:
         """Only the first time has an effect, so that the function can clean up. A thread notices it when it next runs Python."""

@@ -54,18 +54,20 @@ class Work:
     may_repeat: bool = False
     is_repeat: bool = False
     is_started: bool = False
-    is_cancelled: bool = False
     is_refused: bool = False  # it has not started, and another replica must run it
     arrived: float = dataclasses.field(default_factory=time.monotonic)
     has_ended: bool = False
-    changed: threading.Condition = dataclasses.field(default_factory=threading.Condition)  # guards that, and `unsent`
+    changed: threading.Condition = dataclasses.field(default_factory=threading.Condition)  # guards that, `outcome` and `unsent`
 
     def settle(self, value: Any, error: BaseException | None) -> None:
-        self.may_repeat = isinstance(error, self.policy.retry_on)
-        try:
-            self.outcome = self.encode(value, error)
-        except Exception as failure:  # noqa: BLE001
-            self.outcome = self.encode(None, failure)
+        """Has no effect once its timeout or its caller has ended it."""
+        with self.changed:
+            if not self.has_ended:
+                self.may_repeat = isinstance(error, self.policy.retry_on)
+                try:
+                    self.outcome = self.encode(value, error)
+                except Exception as failure:  # noqa: BLE001
+                    self.outcome = self.encode(None, failure)
 
     def is_full(self) -> bool:
         return not self.has_ended and (len(self.unsent) >= _MAX_UNSENT or sum(map(len, self.unsent)) >= _MAX_UNSENT_BYTES)

@@ -128,11 +128,10 @@ class Workers:
         """A batch, or a plain function beside others, runs to its end. A generator ends at its next item at the latest."""
         if self.withdraw(work) or work.handler.max_size:
             return
-        work.is_cancelled = True
+        work.end()
         for each in self._running():
             if each.batch[0] is work:
                 each.interrupt(spares_thread=True)
-        work.end()
 
     def stop(self) -> None:
         """A signal handler may call it."""
@@ -201,11 +200,11 @@ class Workers:
 
     def _keep_running(self) -> None:
         while execution := self._take():
-            settled = self._run(execution)
+            self._run(execution)
             # The function may have caught the error, or the copy of its result may be the first to meet it.
             self._check_gpus(has_failed=False)
             del self._executions[threading.get_ident()]
-            for each in settled:
+            for each in execution.batch:
                 each.end()
 
     def _take(self) -> Execution | None:
@@ -226,8 +225,7 @@ class Workers:
                 self._changed.wait(left)
         return None
 
-    def _run(self, execution: Execution) -> list[Work]:
-        """Returns the calls that their timeout has not ended."""
+    def _run(self, execution: Execution) -> None:
         batch, first = execution.batch, execution.batch[0]
 
         def construct(kind: type) -> Any:
@@ -248,5 +246,8 @@ class Workers:
                     values = invoke(getattr(self.instances.get(first.instance.key, construct, self._used_instances), first.handler.name))
         except BaseException as error:  # noqa: BLE001
             self._check_gpus(has_failed=True)
-            return execution.settle([None] * len(batch), error, is_void=self.is_stopping or first.is_cancelled)
-        return execution.settle(values, None, is_void=execution.is_interrupted)  # it may have caught that, and done only a part of its work
+            for work in () if self.is_stopping else batch:
+                work.settle(None, error)
+        else:  # after an interruption that it has caught, it may have done only a part of its work
+            for work, value in () if execution.is_interrupted else zip(batch, values, strict=True):
+                work.settle(value, None)
