@@ -1,10 +1,13 @@
 """What web endpoints add to FastAPI, and servers of their own. test_apps_fastapi.py compares the rest."""
 
+import contextlib
+import http.client
+import json
 import socket
 
 import pytest
 from app_support import apps, cluster, deploy, home, request  # noqa: F401
-from support import PEERD, PYTHON_FOR_CPP, run, script, write
+from support import LIMIT_S, PEERD, PYTHON_FOR_CPP, run, script, write
 
 pytestmark = [pytest.mark.unsanitized, pytest.mark.usefixtures("cluster")]
 
@@ -107,6 +110,26 @@ def test_an_endpoint_takes_arguments_by_name_streams_and_hides_the_text_of_libra
             assert [each.password_hash for each in Site.lines.stream()] == ["hidden"] * 2
     """
     assert "covey: warning" not in script(text, **PYTHON_FOR_CPP).stderr
+
+
+def test_one_connection_carries_web_requests_and_calls_in_turn():
+    text = """
+        import covey
+        app = covey.App("mixed")
+
+        @app.function(listen=0)
+        def double(number: int):
+            return 2 * number
+    """
+    deploy(write("app.py", text))
+    about, call = apps()["mixed.double"], json.dumps({"function": "double", "arguments": [4]})
+    with contextlib.closing(http.client.HTTPConnection(about["url"].removeprefix("http://"), timeout=LIMIT_S)) as link:
+        for _ in range(20):
+            link.request("GET", "/?number=3")
+            assert link.getresponse().read() == b"6"
+            link.request("POST", "/covey/mixed.double/call", call)
+            assert json.load(link.getresponse())["value"] == 8
+    assert "ERROR" not in run(PEERD, "app", "logs", "mixed.double").stdout
 
 
 def test_an_endpoint_whose_annotations_cannot_be_kept_is_refused():
