@@ -92,6 +92,9 @@ class Workers:
     def _running(self) -> list[Execution]:
         return [each for each in list(self._executions.values()) if not each.is_stuck]
 
+    def _used_instances(self) -> set[bytes]:
+        return {each.batch[0].instance.key for each in list(self._executions.values())}
+
     def _stop_when_idle(self) -> None:
         """The server would wait for the spawned calls that were refused, and only the replica's end gives those back."""
         while self._running():
@@ -102,7 +105,7 @@ class Workers:
     def withdraw(self, work: Work) -> bool:
         """Returns True if the call has not started, and now never will."""
         with self._changed:
-            if not work.is_started and not work.ended.is_set():
+            if not work.is_started and not work.has_ended:
                 self._waiting.remove(work)
                 work.end()
             return not work.is_started
@@ -113,6 +116,8 @@ class Workers:
 
     def waits_in_vain(self, work: Work) -> bool:
         """For a call that the function has made of itself. With one replica, it is exact: every running call waits for a waiting one."""
+        if all(each[0] != host.this.app for each in work.context.get("chain", ())):
+            return False
         with self._changed:
             awaited = {link[2] for each in self._waiting for link in each.context.get("chain", ())}
             is_blocked = sum(each.id in awaited for each in self._running()) == self._concurrency
@@ -123,12 +128,10 @@ class Workers:
         """A batch, or a plain function beside others, runs to its end. A generator ends at its next item at the latest."""
         if self.withdraw(work) or work.handler.max_size:
             return
-        work.is_cancelled = True
+        work.end()
         for each in self._running():
             if each.batch[0] is work:
                 each.interrupt(spares_thread=True)
-        if work.items is not None:
-            work.items.close()
 
     def stop(self) -> None:
         """A signal handler may call it."""
@@ -197,11 +200,11 @@ class Workers:
 
     def _keep_running(self) -> None:
         while execution := self._take():
-            settled = self._run(execution)
+            self._run(execution)
             # The function may have caught the error, or the copy of its result may be the first to meet it.
             self._check_gpus(has_failed=False)
             del self._executions[threading.get_ident()]
-            for each in settled:
+            for each in execution.batch:
                 each.end()
 
     def _take(self) -> Execution | None:
@@ -222,8 +225,7 @@ class Workers:
                 self._changed.wait(left)
         return None
 
-    def _run(self, execution: Execution) -> list[Work]:
-        """Returns the calls that their timeout has not ended."""
+    def _run(self, execution: Execution) -> None:
         batch, first = execution.batch, execution.batch[0]
 
         def construct(kind: type) -> Any:
@@ -241,9 +243,11 @@ class Workers:
                 if self.instances is None:
                     values = invoke(first.handler.function)
                 else:
-                    with self.instances.using(first.instance.key, construct) as instance:
-                        values = invoke(getattr(instance, first.handler.name))
+                    values = invoke(getattr(self.instances.get(first.instance.key, construct, self._used_instances), first.handler.name))
         except BaseException as error:  # noqa: BLE001
             self._check_gpus(has_failed=True)
-            return execution.settle([None] * len(batch), error, is_void=self.is_stopping or first.is_cancelled)
-        return execution.settle(values, None, is_void=execution.is_interrupted)  # it may have caught that, and done only a part of its work
+            for work in () if self.is_stopping else batch:
+                work.settle(None, error)
+        else:  # after an interruption that it has caught, it may have done only a part of its work
+            for work, value in () if execution.is_interrupted else zip(batch, values, strict=True):
+                work.settle(value, None)
