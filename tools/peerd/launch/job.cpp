@@ -143,7 +143,7 @@ private:
     void start_others(const std::string& main_address) try {
         if (m_options.others == nullptr) return;
         m_others = m_options.others;
-        const placed started = m_others->start({current_start(), m_cluster, main_address, m_pause, m_monitor});
+        const other_hosts::placed started = m_others->start({current_start(), m_cluster, main_address, m_pause, m_monitor});
         m_control.on_placed(static_cast<std::uint32_t>(m_count), started.machines);
         m_count += started.machines.size();
         perform({job_controller::action::type::say, started.line});
