@@ -8,6 +8,7 @@
 #include <peerd/common/observer.hpp>
 #include <peerd/common/text.hpp>
 #include <peerd/jobs/job_service.hpp>
+#include <peerd/launch/job_report.hpp>
 #include <peerd/records/record_json.hpp>
 
 #include <covey/app/impl/support.hpp>

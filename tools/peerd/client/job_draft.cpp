@@ -13,6 +13,7 @@
 #include <peerd/launch/job_monitor.hpp>
 
 #include <algorithm>
+#include <filesystem>
 #include <fstream>
 #include <iostream>
 

@@ -2,6 +2,8 @@
 
 #include <peerd/bundles/named_files.hpp>
 #include <peerd/jobs/volume_mounts.hpp>
+#include <peerd/launch/job_report.hpp>
+#include <peerd/records/record_store.hpp>
 #include <peerd/storage/volume_retention.hpp>
 #include <peerd/volumes/counted_storage.hpp>
 
