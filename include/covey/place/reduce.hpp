@@ -125,21 +125,21 @@ public:
         in_pieces* m_from;
     };
 
-    in_pieces(input_queue<Range>& all, std::size_t size, std::optional<std::uint64_t> elements) noexcept
+    in_pieces(input_queue<Range>& all, std::size_t size, std::uint64_t elements) noexcept
         : m_all(all), m_size(size), m_elements(elements) {}
     in_pieces(in_pieces&&) noexcept = default;
     iterator begin() { return iterator(*this); }
     end_of_all end() const noexcept { return {}; }
     /// Returns the number of pieces, if the number of elements is known.
-    friend std::optional<std::uint64_t> known_size(in_pieces& pieces) noexcept {
-        if (!pieces.m_elements) return std::nullopt;
-        return *pieces.m_elements / pieces.m_size + (*pieces.m_elements % pieces.m_size != 0 ? 1 : 0);
+    friend std::uint64_t known_size(in_pieces& pieces) noexcept {
+        if (pieces.m_elements == UINT64_MAX) return UINT64_MAX;
+        return pieces.m_elements / pieces.m_size + (pieces.m_elements % pieces.m_size != 0 ? 1 : 0);
     }
 
 private:
     input_queue<Range>& m_all;
     const std::size_t m_size;
-    const std::optional<std::uint64_t> m_elements;
+    const std::uint64_t m_elements;
     std::vector<input_of<Range>> m_piece;
 };
 
@@ -174,7 +174,7 @@ task<T> reduce_in_pieces(Range values, T initial, Combine combine, map_options o
         task<T> running = start(stream_pieces(std::move(values), pieces_of));
         co_return co_await std::move(running);
     } else {
-        const std::optional<std::uint64_t> elements = options.show_progress ? known_size(values) : std::nullopt;
+        const std::uint64_t elements = options.show_progress ? known_size(values) : UINT64_MAX;
         input_queue<Range> all(std::move(values));
         task<T> running = start(in_pieces<Range>(all, pieces_of != 0 ? pieces_of : 1, elements));
         co_return co_await std::move(running);
