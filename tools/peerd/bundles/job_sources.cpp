@@ -492,6 +492,7 @@ void check_remote_only_files(const bundle_options& options) {
             found.push_back(each);
         } else if (images::remembered_hash(source) != images::remembered_hash(local)) {
             throw_failure(failure_code::bad_argument,
+                          // NOLINTNEXTLINE(performance-inefficient-string-concatenation): it ends the loop
                           "--files " + each + ": the processes here would read your " + name + ", which differs",
                           "copy the file there, choose another destination, or use `peerd submit`");
         }

@@ -18,7 +18,7 @@ public:
     }
 
     template <class... Args>
-    T& emplace(Args&&... args) {
+    T& emplace(Args&&... args) {  // NOLINT(cppcoreguidelines-missing-std-forward): the cast is less to compile
         if (m_has_value) m_value.~T();
         m_has_value = false;
         ::new (static_cast<void*>(__builtin_addressof(m_value))) T(static_cast<Args&&>(args)...);

@@ -4,6 +4,7 @@
 
 namespace covey {
 
+// NOLINTNEXTLINE(performance-unnecessary-value-param): overrides keep the text
 COVEY_INLINE void environment::look_up(std::string host_and_port, look_up_callback done) {
     std::vector<endpoint> found;
     std::string why;
