@@ -37,7 +37,7 @@ def test_functions_commit_and_reload_in_place_and_an_outcome_includes_its_files(
                 act.reload(restart=False)
                 assert act.call("") == (pid, list("abcde"))
                 pytest.raises(covey.InvalidRequestError, volume.commit)
-                [chunks] = pathlib.Path().glob("state/**/volumes/vol/chunks")
+                [chunks] = pathlib.Path().glob("state/*/*/storage/volumes/vol/chunks")
                 shutil.rmtree(chunks)
                 chunks.touch()
                 pytest.raises(covey.CommitError, act.call, "f", "commit")

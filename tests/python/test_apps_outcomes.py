@@ -41,7 +41,7 @@ with pytest.raises(covey.CommitError, match="the files of vol are kept"), app.ru
     store.call("c")
     store.commit()
     store.call("a")
-    [chunks] = pathlib.Path().glob("state/**/volumes/vol/chunks")
+    [chunks] = pathlib.Path().glob("state/*/*/storage/volumes/vol/chunks")
     shutil.rmtree(chunks)
     chunks.touch()
     store.call("lost")
@@ -107,7 +107,7 @@ def ask(self, name, request, asks_all=False, real=Cluster.ask_about_function):
 with pytest.raises(covey.CommitError, match="(?s)files of vol are kept.*cannot end the run"), mock.patch.object(Cluster, "ask_about_function", ask):
     with app.run():
         store.spawn("a").result()
-        [chunks] = pathlib.Path().glob("state/**/volumes/vol/chunks")
+        [chunks] = pathlib.Path().glob("state/*/*/storage/volumes/vol/chunks")
         shutil.rmtree(chunks)
         chunks.touch()
         store.call("lost")
@@ -136,7 +136,7 @@ def test_the_last_commit_of_a_replica_fails_a_later_scripts_commit_and_the_funct
     deploy(write("app.py", APP))
     store = covey.lookup("files", "store")
     store.map(["a"])
-    [chunks] = Path().glob("state/**/volumes/vol/chunks")
+    [chunks] = Path().glob("state/*/*/storage/volumes/vol/chunks")
     moved = chunks.rename(chunks.with_name("moved"))
     chunks.touch()
     os.kill(store.call("lost"), signal.SIGTERM)

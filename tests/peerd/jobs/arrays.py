@@ -126,7 +126,8 @@ def lost_leader():
     leader = cluster.leader()
     cluster.daemons[leader].kill()
     assert len(Path("runs").read_text().split()) < 10_000
-    assert follower.child.wait(360) == 0
+    # The command fails if the leader has died before any of its log was read.
+    assert follower.child.wait(360) == 0 or follower.expect(f"(is incomplete, although it has succeeded: daemon {leader} is down)")
     assert set(Path("runs").read_text().split()) == set(map(str, range(1, 10_001)))
     assert admin.job("sweep")["tasks"] == {"total": 10_000, "succeeded": 10_000, "failed": 0, "running": 0}
 
