@@ -210,8 +210,10 @@ def paths():
     for word in (whole, "../project/app/r.sh"):
         run("submit", *job, "test", word, "-ef", "r.sh")
     across = ["run", "--address", os.environ["COVEY_ADDRESS"], "-n", "1"]
-    for options, warns in ((["app/r.sh=r.sh"], True), ([whole], True), (["r.sh", *job], True), (["app"], False)):
-        assert ("only to the other hosts" in run(*across, "--files", *options, "true")[1]) == warns, options
+    for options in (["app/r.sh=r.sh"], [whole], ["r.sh", *job]):
+        refused = subprocess.run([PEERD, *across, "--files", *options, "true"], capture_output=True, text=True, check=False)
+        assert refused.returncode != 0 and "would read your r.sh, which differs" in refused.stderr, refused
+    assert "only to the other hosts" not in run(*across, "--files", "app", "true")[1]
 
 
 def neighbours():
