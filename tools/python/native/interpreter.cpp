@@ -8,6 +8,7 @@
 
 #include <asio/posix/basic_stream_descriptor.hpp>
 
+#include <algorithm>
 #include <array>
 #include <cstdio>
 #include <cstring>
@@ -265,7 +266,9 @@ std::string interpreter::ending() {
 
 covey::task<void> interpreter::report_cut_off(const std::string& description) {
     const std::lock_guard lock(m_mutex);
-    return send_output(m_printer, static_cast<int>(output_kind::failure),
+    // A method that is still running was stopped on purpose, which must not fail the script.
+    const bool has_stopped_method = std::ranges::any_of(m_jobs, [](const auto& each) { return each.second->what.what != action::drop; });
+    return send_output(m_printer, static_cast<int>(has_stopped_method ? output_kind::warning : output_kind::failure),
                        "the process that has run " + m_title + " did not exit: " + description +
                            ", in a method, destructor, exit handler or thread; COVEY_PYTHON_STOP_GRACE gives it more seconds");
 }
