@@ -472,7 +472,7 @@ COVEY_INLINE task<void> make_attempts(const attempt_options& options, const reso
     const bool is_simple = options.target && what == nullptr && options.retries <= 0 && !options.idempotent && !options.at_most_once &&
                            options.retry_if == nullptr;
     // call_once would only pass on a call of this peer.
-    const task_context* const here = running_context();
+    const task_context* const here = is_simple ? running_context() : nullptr;
     const bool is_local = here != nullptr && here->peer != nullptr && options.target == calls_of(*here).self();
     return is_simple && !is_local ? call_once(options, entry, call) : attempts::run(options, what, entry, call);
 }
