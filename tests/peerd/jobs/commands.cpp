@@ -301,6 +301,20 @@ TEST_CASE_METHOD(state_cluster, "a voter that is restored from a copy catches up
     CHECK(is_listed(restored, "1", "succeeded"));
 }
 
+TEST_CASE_METHOD(state_cluster, "commands pass over the earlier process of a daemon that has just started again", "[timeout=300]") {
+    for (int i = 0; i < 3; ++i) add({"--label", "number=" + std::to_string(i)});
+    REQUIRE(has_three_voters(0));
+    const std::size_t first = leader(0), restarted = (first + 1) % 3;
+    for (int i = 0; i < 10; ++i) {
+        kill(restarted);
+        start(restarted);
+        const finished job = run(first, "submit", {"--where", "number=" + std::to_string(restarted), "echo", "whole"});
+        INFO(job.err);
+        CHECK(job.code == 0);
+        CHECK(job.out == "whole\n");
+    }
+}
+
 TEST_CASE_METHOD(state_cluster, "a backup restores the jobs and schedules of a cluster", "[timeout=300]") {
     add({"--job-lease", "120"});
     const words instance{"sh", "-c", "echo $COVEY_JOB_INSTANCE; exit 1"};

@@ -31,7 +31,11 @@ def exact():
         child = start("submit", "-i", "sh", "-c", "printf partial >&2; cat", stdin=subprocess.PIPE)
         output, errors = child.communicate(data)
         assert (child.returncode, output == data, b"warning" in errors) == (0, True, False), (len(data), len(output), errors)
-    assert b"output is binary" in start("submit", "head", "-c", "10", "/dev/zero").communicate()[1]
+    for command in (["submit", "--id", "zeros", "head", "-c", "10", "/dev/zero"], ["logs", "zeros"]):
+        child = start(*command)
+        assert b"is binary" in child.communicate()[1] and child.returncode == 1, command
+    peerd("wait", "zeros")
+    peerd("logs", "--tail", "1", "zeros")
     assert b"use -i for input that is not typed" in start("submit", "-t", "true").communicate()[1]
     endless = start("submit", "-i", "sh", "-c", "while echo line; do sleep 0.1; done")
     endless.stdout.close()

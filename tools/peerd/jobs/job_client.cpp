@@ -16,6 +16,7 @@
 #include <cstdio>
 #include <cstdlib>
 #include <ctime>
+#include <map>
 #include <thread>
 
 #include <unistd.h>
@@ -126,6 +127,29 @@ private:
     bool m_is_cut_off = false;
 };
 
+bool answers(observer& looking, covey::peer_id daemon) try {
+    ask_daemon(looking, daemon, 3s, tell_host_fault);
+    return true;
+} catch (const std::exception& e) {
+    return is_from_callee(e);
+}
+
+/// The mesh lists a daemon that has started again twice, until it declares the earlier process dead. This keeps the one that answers.
+std::vector<covey::member> without_earlier_processes(observer& looking, std::vector<covey::member> all) {
+    std::map<daemon_id, std::vector<covey::peer_id>> processes;
+    for (const covey::member& m : all) {
+        std::vector<covey::peer_id>& same = processes[daemon_id_of(m)];
+        same.insert(m.state() == covey::member_state::alive ? same.begin() : same.end(), m.id());
+    }
+    for (const auto& [daemon, same] : processes) {
+        if (daemon == 0 || same.size() == 1) continue;
+        const auto current = std::ranges::find_if(same, [&looking](covey::peer_id each) { return answers(looking, each); });
+        if (current != same.end())
+            std::erase_if(all, [&](const covey::member& m) { return daemon_id_of(m) == daemon && m.id() != *current; });
+    }
+    return all;
+}
+
 }  // namespace
 
 std::chrono::seconds reconnect_timeout() {
@@ -155,7 +179,7 @@ std::optional<job_record> find_submitted(observer& looking, const std::string& i
 }
 
 std::vector<covey::member> state_daemons(observer& looking) {
-    std::vector<covey::member> all = looking.view().members;
+    std::vector<covey::member> all = without_earlier_processes(looking, looking.view().members);
     std::erase_if(all, [](const covey::member& m) { return daemon_id_of(m) == 0; });
     if (all.empty()) return all;
     // A suspected daemon stays in the list, because it may be only slow and have a job's output.
@@ -187,7 +211,7 @@ std::vector<job_record> list_submitted(observer& looking, bool with_ended) {
 }
 
 std::vector<covey::member> machines_of(observer& looking) {
-    std::vector<covey::member> all = looking.view().members;
+    std::vector<covey::member> all = without_earlier_processes(looking, looking.view().members);
     std::erase_if(all, [](const covey::member& m) { return !m.label(deploy_label); });
     std::sort(all.begin(), all.end(), [](const covey::member& a, const covey::member& b) { return a.name() < b.name(); });
     return all;

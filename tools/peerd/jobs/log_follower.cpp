@@ -85,12 +85,17 @@ void log_follower::read_kept(observer& looking, const covey::member& keeper) {
     try {
         for (;;) {
             std::map<daemon_id, log_cursor> cursors;
-            for (const auto& [id, from] : m_sources) cursors[id] = from.needs_page() ? from.cursor : beyond_all;
+            for (const auto& [id, from] : m_sources) {
+                // Without a cursor, the keeper also reports a copy that is empty.
+                const bool is_unknown = from.is_out_of_reach() && from.cursor.segment == 0;
+                if (!is_unknown) cursors[id] = from.needs_page() ? from.cursor : beyond_all;
+            }
             const std::map<daemon_id, log_page> pages = ask_daemon(looking, keeper.id(), log_page_deadline, tell_kept_logs, m_id, cursors);
             if (pages.empty()) break;
             for (const auto& [id, page] : pages) {
                 source& from = source_of(id);
                 take(from, page);
+                from.has_copy = true;
                 from.has_more = !from.has_failed;  // its daemon has what a copy may lack
             }
         }
@@ -166,11 +171,7 @@ void log_follower::print_tail() {
 void log_follower::print(const log_piece& piece) {
     if (m_options.reader) return m_options.reader(piece.text);
     const bool is_exact = m_options.is_exact && piece.peer == 0 && !piece.is_error;
-    if (!piece.is_error && !is_exact && piece.text.find('\0') != std::string::npos && !std::exchange(m_has_warned_of_binary, true))
-        std::fputs(
-            "peerd: warning: the job's output is binary, and is printed as lines, which may change it; "
-            "`peerd submit -i` passes that of one process on unchanged\n",
-            stderr);
+    m_has_binary_lines = m_has_binary_lines || (!piece.is_error && !is_exact && piece.text.contains('\0'));
     if (is_exact) {
         m_printer.print_bytes(piece.text);
         if (m_printer.has_lost_reader()) kill(getpid(), SIGPIPE);  // this thread has blocked its own
@@ -217,13 +218,17 @@ void log_follower::require_whole(const job_record& job) const {
         throw_failure(failure_code::failed, name + " is incomplete" + although + ": " + cause, "write results to files");
     };
     const auto main = job.shares.empty() ? m_sources.end() : m_sources.find(job.shares[0].daemon);
-    if (job.has_ended() && main != m_sources.end() && main->second.cursor == no_log_cursor && job.phase != job_phase::stopped)
+    const bool has_no_log = main != m_sources.end() && !main->second.has_failed && main->second.cursor == no_log_cursor;
+    if (job.has_ended() && has_no_log && job.phase != job_phase::stopped)
         fail("daemon " + printable(job.shares[0].name) + " keeps the logs of only its last 256 jobs");
     if (m_is_partial || is_replica_id(job.spec.id)) return;
     for (const auto& [id, from] : m_sources) {
         if (from.lines.was_trimmed() || (m_options.is_exact && from.lines.gap() != nullptr)) fail(from.lines.gap());
         if (from.lines.was_dropped()) fail("a daemon could not write to its disk");
     }
+    if (m_has_binary_lines && isatty(STDOUT_FILENO) == 0)
+        throw_failure(failure_code::failed, name + " is binary, and was printed as lines, which may have changed it",
+                      "write results to files, or use `peerd submit -i`, which passes the output of one process on unchanged");
     if (job.phase != job_phase::succeeded) return;
     if (has_repeated(job) && isatty(STDOUT_FILENO) == 0)
         throw_failure(failure_code::failed, name + " also has that of an earlier start, although the job has succeeded",
@@ -233,7 +238,7 @@ void log_follower::require_whole(const job_record& job) const {
         if (has_ranks(job.spec)) writers[std::to_string(each.daemon)] = each.name;
     }
     for (const auto& [id, from] : m_sources) {
-        if (!from.has_failed || from.lines.token() != 0) writers.erase(std::to_string(id));
+        if (!from.is_out_of_reach() || from.lines.token() != 0) writers.erase(std::to_string(id));
     }
     std::erase_if(writers, [this](const auto& each) { return m_earlier_daemons.contains(each.first); });
     if (!writers.empty()) fail("daemon " + printable(writers.begin()->second) + " is down or was replaced, and no other has a copy");
@@ -241,7 +246,7 @@ void log_follower::require_whole(const job_record& job) const {
     const auto is_of_last_start = [&job](const log_lines& lines) { return lines.token() == job.token || lines.token() == 0; };
     if (main != m_sources.end() && main->second.lines.lacks_end() && is_of_last_start(main->second.lines))
         fail("its daemon was lost, or could not write to its disk");
-    if (!m_options.is_exact && main != m_sources.end()) return;
+    if (!m_options.is_exact && main != m_sources.end() && !main->second.is_out_of_reach()) return;
     const bool is_read =
         main != m_sources.end() && (main->second.lines.token() == job.token || (main->second.is_in_mesh && !main->second.has_failed));
     if (!is_read) fail("its daemon does not answer");

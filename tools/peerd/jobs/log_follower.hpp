@@ -36,10 +36,12 @@ private:
         bool is_drained = false;     ///< also its copies, in this poll
         bool is_in_mesh = false;
         bool has_failed = false;  ///< when it was last asked
+        bool has_copy = false;    ///< with another daemon
         covey::peer_id failed_peer{};
         std::chrono::milliseconds retry_at{};
 
         bool needs_page() const noexcept { return ready.empty() && !is_drained && bytes_left != 0; }
+        bool is_out_of_reach() const noexcept { return has_failed && !has_copy; }
     };
 
     source& source_of(daemon_id id);
@@ -62,7 +64,7 @@ private:
     std::map<std::string, std::string> m_earlier_daemons;  // whose output the caller has passed over
     std::deque<log_piece> m_tail;
     std::size_t m_tail_lines = 0;
-    bool m_has_warned_of_binary = false;
+    bool m_has_binary_lines = false;
     const bool m_is_partial =
         (m_options.tail && m_options.hold == 0) || m_options.reader;  // the caller has not asked for all, or sees the gaps
     std::set<std::uint64_t> m_starts;                                 // that have written to standard output, as have the next
