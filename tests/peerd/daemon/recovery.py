@@ -150,7 +150,9 @@ def other_storage():
     assert "not the cluster's shared one" in admin("submit", "--volume", "data=data", "true", code=1)
     until(lambda: admin.json("state")[0]["limits"], lambda limits: any("--storage" in each for each in limits))
     assert admin("submit", "printenv", "COVEY_JOB_STORAGE").startswith("/dev/null/is-not-the-shared-one")
-    assert "one is left out: the --storage" in admin.result("volume", "list").stderr
+    for kind in ("volume", "journal"):
+        errors = admin(kind, "list", code=1)
+        assert "one is left out: the --storage" in errors and "the list is incomplete" in errors, errors
     Path("storage").rename("mount-point")
     Path("mounted").rename("storage")
     assert admin("submit", "--volume", "data=data", "cat", "data/file") == "text\n"

@@ -369,7 +369,9 @@ json secret_functions_key(control_session& session, const json&) { return client
 
 json volume_list(control_session& session, const json&) {
     storage_client storage(session.looking());
-    return result_json(client::list_volumes(storage));
+    const std::vector<client::volume_summary> all = client::list_volumes(storage);
+    storage.require_whole_list();
+    return result_json(all);
 }
 
 client::file_count get_to_path(storage_client& storage, const storage_options& options) { return client::get_files(storage, options); }

@@ -77,7 +77,7 @@ void run_volume_kept(storage_client& client, const storage_options& options) {
         try {
             folders = source.ask(kept_operation::list_folders).folders;
         } catch (const covey::error& e) {
-            warn_user("daemon ", daemon.name(), " is left out: ", e.what());
+            client.leave_out(daemon.name(), e.what(), options.name.empty());
         }
         for (const kept_folder& each : folders) {
             all.push_back({{"id", each.id},
@@ -178,10 +178,11 @@ void run_volume_delete(storage_client& client, const storage_options& options) {
 
 command_line::command<storage_options> add_storage_command(command_line& line, CLI::App& group, const char* name, const char* help,
                                                            void (*run)(storage_client&, const storage_options&), bool lists) {
-    const auto added = line.add<storage_options>(group, name, help, [run](const storage_options& options) {
+    const auto added = line.add<storage_options>(group, name, help, [run, lists](const storage_options& options) {
         observer looking(options.mesh, "peerd-storage");
         storage_client client(looking, options.daemon);
         run(client, options);
+        if (lists) client.require_whole_list();
         return worked;
     });
     add_value(added.syntax, "--daemon", "NAME", added.options.daemon, "Only the storage of this daemon, if theirs differ");

@@ -35,8 +35,12 @@ public:
         return ask_daemon(m_looking, m_daemon, std::chrono::minutes(5), std::forward<Args>(args)...);
     }
 
-    /// Returns a daemon for each storage, or the one of --daemon. Warns of those that do not answer.
+    /// Returns a daemon for each storage, or the one of --daemon. It leaves out those that fail.
     std::vector<storage_site> sites();
+    /// Warns of it. `is_needed`: it has something that no other daemon has.
+    void leave_out(const std::string& daemon, const std::string& cause, bool is_needed);
+    /// Throws if a daemon that was left out is needed.
+    void require_whole_list() const;
     std::shared_ptr<remote_storage> backend(const storage_site& site) { return reach_storage(m_looking, site); }
     covey::storage::store open(const storage_site& site, const std::string& folder);
     void remove_keys(const covey::storage::store& store, const std::vector<std::string>& keys);
@@ -45,6 +49,7 @@ private:
     const std::string m_chosen;
     observer& m_looking;
     const covey::peer_id m_daemon;
+    std::string m_missing;
 };
 
 /// Returns --storage, or the name of the daemon that has a default storage.

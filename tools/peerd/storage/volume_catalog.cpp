@@ -252,8 +252,12 @@ covey::task<std::vector<storage_site>> survey_storage(covey::context& ctx) {
         if (!who.owns(each.first.substr(prefix.size()))) continue;
         storage_site home = decode_volume_home(each.second.value);
         home.failure = "it is not running, and has the volume " + who.shown(each.first.substr(prefix.size()));
-        if (std::none_of(sites.begin(), sites.end(), [&](const storage_site& site) { return site.daemon == home.daemon; }))
+        const auto asked = std::ranges::find(sites, home.daemon, &storage_site::daemon);
+        if (asked == sites.end()) {
             sites.push_back(home);
+        } else if (!asked->failure.empty()) {
+            asked->has_volume = true;
+        }
     }
     co_return sites;
 }
