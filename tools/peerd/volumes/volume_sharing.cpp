@@ -29,13 +29,14 @@ bool may_share(const mounted_volume& volume, mount_privilege how) {
 /// A file that is mapped for reading before its first write would stay that of the layer, and LMDB's readers map theirs. Opening it for
 /// writing makes the overlay copy it now.
 void unshare_mapped_databases(const mounted_volume& volume, int top, const std::string& folder, const mounted_volume::logger& log) {
-    constexpr std::uint64_t max_bytes = std::uint64_t{1} << 30;
+    constexpr std::uint64_t max_silent_bytes = std::uint64_t{1} << 30;
     const volumes::file_set& files = volume.tree()->files;
     for (const auto& [path, entry] : files) {
         if (entry.kind != volumes::entry_kind::file || !(path.ends_with("data.mdb") || files.contains(path + "-lock"))) continue;
-        if (disk_bytes_of(entry) <= max_bytes && volumes::open_below(top, (folder + "/").append(path), O_WRONLY)) continue;
-        log("warning: a process that opens " + path + " of the volume " + volume.how().name +
-            " read-only before any has opened it for writing misses later writes; add :ro to the path if none writes");
+        if (disk_bytes_of(entry) > max_silent_bytes)
+            log("copying the database " + path + " of the volume " + volume.how().name + "; with :ro after its path, it needs no copy");
+        // One that may not be written gets no later writes either.
+        if (!volumes::open_below(top, (folder + "/").append(path), O_WRONLY) && errno != EACCES) volumes::throw_file_error("copy", path);
     }
 }
 
