@@ -246,10 +246,11 @@ def python_projects():
 
     write("top/p/src/my_app/__init__.py", '__version__ = "2.5"\n')
     write("top/p/about.py", 'VERSION: str = "3.5"\n')
-    for settings, version in (("", "2.5"), ('[tool.hatch.version]\npath = "about.py"\n', "3.5"), ('[tool.flit.module]\nname = "none"\n', "0")):
+    hatch, flit = '[tool.hatch.version]\npath = "about.py"\n', '[tool.flit.module]\nname = "none"\n'
+    for settings, version in (("", "2.5"), (hatch, "3.5"), (flit, "0+unknown")):
         write("top/p/pyproject.toml", '[project]\nname = "my-app"\ndynamic = ["version"]\n[build-system]\n' + settings)
         output, progress = submit(*job, "python", "-c", "import importlib.metadata as m; print(m.version('my-app'))")
-        assert output == f"{version}\n" and ("the job sees 0" in progress) == (version == "0"), (output, progress)
+        assert output == f"{version}\n" and ("the job sees 0+unknown" in progress) == (settings == flit), (output, progress)
 
     block = '# /// script\n# dependencies = [\n#   "upper",\n# ]\n# ///\n'
     for text, installs in ((block, True), ("\ufeff" + block.replace("\n", "\r\n"), False)):

@@ -202,10 +202,11 @@ for each in project.get("code", []):
         call = f"operator.attrgetter({function.strip()!a})(importlib.import_module({module.strip()!a}))()"
         write(f"bin/{os.path.basename(command)}", f"#!{python}\nimport importlib, operator, sys\n"
               f"if __name__ == '__main__':\n    sys.exit({call})\n", 0o755)
+    release = each["version"] or "0+unknown"  # as versioneer and others write it
     if not each["version"]:
-        print(f"warning: the version of {each['name']} is computed by its build, so the job sees 0; set project.version", flush=True)
-    info = "site/%s-%s.dist-info" % (name, re.sub(r"[^\w.!+]", "_", each["version"] or "0"))
-    write(f"{info}/METADATA", f"Metadata-Version: 2.1\nName: {each['name']}\nVersion: {each['version'] or 0}\n")
+        print(f"the version of {each['name']} is computed by its build, so the job sees {release}; set project.version", flush=True)
+    info = "site/%s-%s.dist-info" % (name, re.sub(r"[^\w.!+]", "_", release))
+    write(f"{info}/METADATA", f"Metadata-Version: 2.1\nName: {each['name']}\nVersion: {release}\n")
     write(f"{info}/RECORD", "")
     write(f"{info}/entry_points.txt", "".join(f"[{group}]\n" + "".join(f"{key} = {value}\n" for key, value in entries.items())
                                               for group, entries in each["entries"].items()))
