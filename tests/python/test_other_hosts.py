@@ -111,6 +111,22 @@ def test_calls_follow_the_script_into_a_new_folder(address):
     assert "warning" not in run(f"1, address={address!r}, working_dir='.'", text) and Path("new/inner/out").read_text() == "1"
 
 
+def test_a_call_fails_if_its_worker_lacks_the_working_directory(address, tmp_path):
+    text = f"""
+        home = os.getcwd()
+        os.mkdir({str(tmp_path / "outside")!r}), os.chdir({str(tmp_path / "outside")!r})
+        # The daemons share this file system, so the script reports a folder that none has.
+        os.getcwd, real = lambda: "/no/such/folder", os.getcwd
+        for _ in range(2):
+            failure = covey.remote(os.listdir).remote().exception()
+            assert isinstance(failure, covey.Error) and "cannot enter /no/such/folder" in str(failure), failure
+        os.getcwd = real
+        os.chdir(home)
+        assert "old.txt" in call(os.listdir)
+    """
+    run(f"1, address={address!r}, working_dir='.'", text)
+
+
 def test_a_file_does_not_arrive_while_it_is_written_again(address):
     text = """
         class Writer:

@@ -142,8 +142,9 @@ def _load(job: Job, context: Context, is_method: bool, takes_settings: bool) -> 
         raise (Stale if _kept.has_run_task else Mismatch)(str(failure)) from None
     _classes.current = set(_State.own_classes)
     try:
-        if takes_settings and context is not _State.context:
+        if takes_settings and (context is not _State.context or _settings.Applied.failure):
             _take_context(job, context)
+            _settings.check_directory()
         if job.initializer != _State.initializer:
             _initialize(job.initializer, context)
         function = _function(job.function) if job.function else None

@@ -11,6 +11,7 @@ from collections.abc import Collection
 from typing import Any, NamedTuple
 
 from . import _channel, _environment, _libraries, _mapped, _new_files, _open_files
+from ._exceptions import Error
 from ._protocol import LOG_RECORD, is_plain
 
 # A logger's level, whether it propagates, whether it is disabled, and whether it has handlers.
@@ -183,18 +184,26 @@ class Applied:
     filters: list[tuple[Any, ...]] = []  # noqa: RUF012
     loggers: dict[str, LoggerState] = {}  # noqa: RUF012
     directory = ""
+    failure = ""  # why it is not in its caller's working directory
 
 
 def _apply_directory(theirs: Settings) -> None:
+    Applied.failure = ""
     inner = os.path.relpath(theirs.directory, theirs.start_directory) if theirs.directory and theirs.start_directory else "."
     wanted = theirs.directory if inner.partition("/")[0] == ".." else os.path.join(_start_directory, inner)
     try:
         if wanted != theirs.directory:
             os.makedirs(wanted, exist_ok=True)  # which the script has made since the launch
         os.chdir(wanted)
-    except OSError:
-        _channel.warn(f"a worker has no folder {wanted} for the script's working directory, and stays in {_directory()}")
+    except OSError as error:
+        Applied.failure = f"a worker cannot enter {wanted}, the script's working directory: {error.strerror}"
     keep_directory()
+
+
+def check_directory() -> None:
+    """In any other folder, a relative path would name another file."""
+    if Applied.failure:
+        raise Error(f"{Applied.failure}; change back before the call, or use a folder that all hosts have", "bad_argument")
 
 
 def keep_directory() -> None:
@@ -229,7 +238,7 @@ def apply_before_loading(theirs: Settings) -> None:
         sys.modules["multiprocessing"].current_process().authkey = theirs.authkey
     if before is None or before.argv != theirs.argv:
         sys.argv[:] = theirs.argv
-    if before is None or before[:2] != theirs[:2]:
+    if before is None or before[:2] != theirs[:2] or Applied.failure:
         _apply_directory(theirs)
 
 
