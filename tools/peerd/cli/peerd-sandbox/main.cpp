@@ -56,8 +56,9 @@ covey::command command_of(sandbox_request& request) {
     for (const std::string& each : request.options["env"]) {
         const std::size_t equals = each.find('=');
         const char* const value = equals != std::string::npos ? each.c_str() + equals + 1 : std::getenv(each.c_str());
-        if (value != nullptr) made = made.variable(each.substr(0, equals), value);
-        if (value == nullptr) std::fprintf(stderr, "peerd: warning: --env %s copies nothing, because it is not set here\n", each.c_str());
+        if (value == nullptr)
+            throw std::invalid_argument("--env " + each + " has nothing to copy, because it is not set here; export it, or give a value");
+        made = made.variable(each.substr(0, equals), value);
     }
     return made;
 }
@@ -172,9 +173,9 @@ covey::task<int> run_request(sandbox_request request, covey::image image, covey:
     options.disk_mib = request.number("disk-mib", options.disk_mib);
     options.host_network = !request.options["host-network"].empty();
     const auto uploads = uploads_of(request);
+    const covey::command what = command_of(request).timeout(time_limit);  // uploads_of has changed its script's path
     const covey::sandbox box = co_await covey::sandbox::create(image, options);
     for (const auto& each : uploads) co_await box.upload(each.first, each.second);
-    const covey::command what = command_of(request).timeout(time_limit);
     const std::optional<covey::process> started = co_await start_program(box, what);
     if (!started) co_return not_started;
     const covey::process& running = *started;
