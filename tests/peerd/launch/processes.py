@@ -87,6 +87,15 @@ def runs():
     bystander.kill()
     spared.wait()
 
+    start_daemon("daemon")
+    leaves_child = ["sh", "-c", "sleep 300 & until grep -q sleep /proc/$!/comm; do :; done"]
+    on_daemon = [PEERD, "run", "--address", os.environ.pop("COVEY_ADDRESS"), "--ranks", "1"]
+    for launcher in (*LAUNCHERS, [PEERD_RUN, "--ranks", "2"], on_daemon):
+        job = Process(*launcher, *leaves_child)
+        assert job.child.wait(240) == 1 and job.output().count("still ran (sleep)") == 1 and "--helpers" in job.output(), job.output()
+        job = Process(*launcher, "--helpers", *leaves_child)
+        assert job.child.wait(240) == 0 and not job.output(), job.output()
+
     # A process that drops its mark and its group outlives the job.
     escape = "ulimit -x unlimited; setsid sh -c 'echo $$ > escaped; exec sleep 300' & until [ -s escaped ]; do sleep 0.02; done"
     assert Process(PEERD_RUN, "bash", "-c", escape).child.wait(240) == 0

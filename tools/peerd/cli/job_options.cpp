@@ -2,6 +2,7 @@
 #include <peerd/bundles/env_file.hpp>
 #include <peerd/cli/submit.hpp>
 #include <peerd/jobs/volume_mounts.hpp>
+#include <peerd/launch/run_options.hpp>
 
 #include <cerrno>
 #include <cstdlib>
@@ -123,8 +124,11 @@ void add_volume_options(CLI::App& command, job_settings& settings) {
 }
 
 void add_result_options(CLI::App& command, job_settings& settings) {
-    command.add_flag("--helpers", settings.has_helpers,
-                     "Processes that still run when the program succeeds may be stopped, without failing the job");
+    command.add_flag("--helpers", settings.has_helpers, helpers_help);
+    add_output_option(command, settings);
+}
+
+void add_output_option(CLI::App& command, job_settings& settings) {
     const auto add = [&settings](const std::vector<std::string>& all) {
         for (const std::string& each : all) add_output_path(settings, each);
     };

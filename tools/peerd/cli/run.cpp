@@ -85,6 +85,7 @@ int run_in_queue(run_command chosen, bool is_count_given) {
     queued.environment = chosen.across.environment;
     queued.bundle = chosen.across.bundle;
     spec.settings.stop_grace_s = job.stop_grace_s;
+    spec.settings.has_helpers = job.has_helpers;
     if (spec.id.empty()) spec.id = "run-" + to_hex(random_id() >> 24, 10);
     const std::vector<std::string> argv = job.argv;
     const std::shared_ptr<const workspace> image = has_ranks ? nullptr : find_local_image(job, queued.bundle, true);
@@ -167,7 +168,7 @@ void add_run(command_line& line) {
     const std::size_t own_options = command.get_options().size();
     add_value(command, "--id", "ID", options.queued.spec.id, "The job's id (default: a random one)")->check(check_by(check_job_id));
     add_queue_options(command, options.queued);
-    add_result_options(command, options.queued.spec.settings);
+    add_output_option(command, options.queued.spec.settings);
     const std::vector<CLI::Option*> all = command.get_options();
     for (std::size_t i = own_options; i < all.size(); ++i) all[i]->group(queue_group);
 }

@@ -41,6 +41,7 @@ void add_secret_option(CLI::App& command, std::vector<std::string>& names);
 void add_volume_options(CLI::App& command, job_settings& settings);
 /// Adds --output and --helpers.
 void add_result_options(CLI::App& command, job_settings& settings);
+void add_output_option(CLI::App& command, job_settings& settings);
 /// Throws start_failure with the reason if the first remaining word is an option that only other commands for jobs have.
 void refuse_option_of_others(const CLI::App& command);
 /// Throws start_failure if the command line names no program.

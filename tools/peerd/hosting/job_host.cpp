@@ -394,8 +394,7 @@ void job_host::take(hosted_job& job, happening event) {
     }
     if (event.kind == what::exited) return;
     if (event.kind == what::orphaned) {
-        if (job.m_is_direct)
-            job.add_own_line(number, "warning: processes that it had started still ran, and were stopped: " + printable(event.text));
+        if (job.m_is_direct) return job.add({what::orphaned, number, 0, printable(event.text)});  // its launcher decides
         const std::lock_guard lock(job.m_mutex);
         job.m_stopped_processes = printable(event.text);
         return;

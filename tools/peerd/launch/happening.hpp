@@ -20,7 +20,7 @@ struct happening {
         rank_failed,  ///< only for ranks; `text` is an encoded rank_failure, and `ended` follows
         started,      ///< or replaced; `status` is its pid. It is never sent
         exited,       ///< the main process has, although its descendants may still run; it is never sent
-        orphaned,     ///< it has succeeded, and its descendants with the names in `text` were stopped. Only if hosted; it is never sent
+        orphaned,     ///< it has succeeded, and its descendants with the names in `text` were stopped; `ended` follows
     };
     /// The status of one that has ended because its machine was lost or has shut down.
     static constexpr std::int32_t lost_status = -1;
@@ -30,5 +30,11 @@ struct happening {
     std::int32_t status = 0;  ///< of one that ended, as waitpid gives it
     std::string text;
 };
+
+/// Returns the error for what::orphaned. `who` has left the processes with these `names` running.
+inline std::string describe_orphans(const std::string& who, const std::string& names) {
+    return who + " has ended while processes that it had started still ran (" + names +
+           "), so their results may be incomplete; let it wait for them, or add --helpers if they may be stopped";
+}
 
 }  // namespace peerd

@@ -49,7 +49,8 @@ job_controller::rules rules_of(const job_options& options) {
             peers,
             options.isolate,
             must_listen ? std::optional(std::chrono::seconds(options.ready_limit_s)) : std::nullopt,
-            std::chrono::seconds(options.stop_grace_s)};
+            std::chrono::seconds(options.stop_grace_s),
+            options.has_helpers};
 }
 
 /// Connects a job_controller to the processes, the signals and the output.

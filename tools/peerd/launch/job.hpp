@@ -56,6 +56,7 @@ struct job_options {
     bool is_ready_limit_given = false;
     unsigned stop_grace_s = grace.count();  ///< between SIGTERM and SIGKILL
     bool attaches = false;                  ///< the main process runs already, and has the socket that is the standard input
+    bool has_helpers = false;               ///< the processes that the program leaves running may be stopped
     program base;                           ///< as in process_plan, without the command line
 
     other_hosts* others = nullptr;  ///< null: all processes run here, and the rest is empty

@@ -6,7 +6,10 @@
 
 namespace peerd {
 
-std::optional<int> job_controller::result() const { return m_actions.empty() && have_all_ended() ? m_exit_code : std::nullopt; }
+std::optional<int> job_controller::result() const {
+    if (!m_actions.empty() || !have_all_ended()) return std::nullopt;
+    return m_exit_code == 0 && m_has_cut_off_processes ? 1 : m_exit_code;
+}
 
 bool job_controller::have_all_ended() const {
     return std::ranges::all_of(m_processes, [](const auto& each) { return each.second.has_ended; });
@@ -48,6 +51,8 @@ void job_controller::on_event(const happening& event, time now) {
         note_trouble(
             {start_trouble::kind::failed, failure.at_us, exit_code_of(event.status), name_of(event.peer) + " ended with " + failure.how},
             now);
+    } else if (event.kind == what::orphaned) {
+        on_orphans(event);
     } else if (event.kind == what::ended) {
         on_end(event, now);
     }
@@ -104,6 +109,12 @@ void job_controller::on_main_exit(int status, time now) {
         say(m_rules.program + " ended with " + describe_status(status) + " before it listened, so no other peer was started");
     m_phase = phase::ending;
     m_deadline = now + time_to_notice;
+}
+
+/// The other ranks go on to their own end.
+void job_controller::on_orphans(const happening& event) {
+    if (m_rules.has_helpers || m_exit_code.value_or(0) != 0 || m_trouble || std::exchange(m_has_cut_off_processes, true)) return;
+    say(describe_orphans(has_ranks() ? name_of(event.peer) : m_rules.program, event.text));
 }
 
 void job_controller::on_end(const happening& event, time now) {
@@ -201,6 +212,7 @@ void job_controller::on_deadline(time now, bool is_main_stopped) {
         case phase::pausing:
             m_phase = phase::running;
             m_processes.clear();
+            m_has_cut_off_processes = false;
             return act(action::type::start);
         case phase::running: return;
         case phase::ending: return end_all(phase::stopping, now);

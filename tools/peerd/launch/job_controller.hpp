@@ -20,6 +20,7 @@ public:
         bool is_isolated = false;
         std::optional<std::chrono::seconds> ready_limit;  ///< for the main process to listen
         std::chrono::seconds stop_grace{};
+        bool has_helpers = false;  ///< otherwise a job fails if its program leaves processes running
     };
 
     struct action {
@@ -84,6 +85,7 @@ private:
     void on_failed_start(const happening& event, time now);
     void on_crash(const happening& event);
     void on_main_exit(int status, time now);
+    void on_orphans(const happening& event);
     void on_end(const happening& event, time now);
     void say_lost(std::uint32_t number, const std::string& why);
     void note_trouble(start_trouble trouble, time now);
@@ -101,6 +103,7 @@ private:
     time m_deadline = time::max();
     std::map<std::uint32_t, process> m_processes;
     std::optional<start_trouble> m_trouble;
+    bool m_has_cut_off_processes = false;
 };
 
 }  // namespace peerd

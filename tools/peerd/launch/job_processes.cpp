@@ -115,7 +115,7 @@ std::vector<happening> job_processes::update(bool with_output, bool with_errors)
         if (!each.lifecycle.has_ended()) return false;
         if (each.lifecycle.process().has_timed_out()) ++m_timeouts;
         const std::set<std::string>& orphans = each.lifecycle.process().stopped_orphans();
-        if (m_plan->is_hosted && !orphans.empty() && (m_plan->is_main(each.number) || m_plan->kind == process_kind::ranks))
+        if (!orphans.empty() && (m_plan->is_main(each.number) || m_plan->kind == process_kind::ranks))
             add(happening::what::orphaned, each.number, 0, join_with_commas({orphans.begin(), orphans.end()}));
         add(happening::what::ended, each.number, each.lifecycle.process().status(), each.why_ended);
         return true;

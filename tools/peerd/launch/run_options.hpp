@@ -22,7 +22,9 @@ struct run_option {
     std::string job_options::* text = nullptr;
 };
 
-inline constexpr std::array<run_option, 9> run_options{{
+inline constexpr const char* helpers_help = "Processes that still run when the program succeeds may be stopped, without failing the job";
+
+inline constexpr std::array<run_option, 10> run_options{{
     {"-n,--peers", "N", "Number of processes (default with --address: one per machine)", &job_options::peers},
     {.names = "--ranks",
      .value_name = "N|MIN:MAX",
@@ -39,6 +41,7 @@ inline constexpr std::array<run_option, 9> run_options{{
      "Restarts in a row of a worker that keeps crashing within 10 s, or of all ranks (default: only after a lost host)",
      &job_options::max_restarts, 0, 1000000, max_restarts_variable},
     {"--stop-grace", "S", "Time between SIGTERM and SIGKILL", &job_options::stop_grace_s, 0, 86400},
+    {.names = "--helpers", .value_name = "", .help = helpers_help, .flag = &job_options::has_helpers},
     {.names = "--attach",
      .value_name = "",
      .help = "For libraries: start only workers, for the main process at the socket that is the standard input",
@@ -54,7 +57,7 @@ inline constexpr std::string_view options_for_other_hosts =
     "--address,--env,--files,--working-dir,--exclude,--library,--no-libraries,--image,--use-entrypoint,--conda,--pip,--rebuild,"
     "--env-file,--extra,--group,--no-group,--certificate,--private-key,--authority,--cluster,--ranks-per-host,"
     "--id,--cpus,--gpus,--memory-mib,--resource,--where,--priority,--time-limit,--secret,--volume,--commit-every,--output,"
-    "--helpers,--host-dir";
+    "--host-dir";
 
 inline constexpr const char* run_help =
     "The main process (number 0) has the terminal; output of the others is prefixed with their number: \"[2] ...\".\n"

@@ -76,7 +76,8 @@ private:
             covey::stream<happening> all = covey::remote_stream(covey::on(on.id), run_peers, covey::moved(order));
             while (std::optional<happening> next = co_await all.next()) {
                 if (next->kind != happening::what::stopped && next->peer - on.first >= on.count) continue;
-                if (next->kind >= happening::what::started || next->kind == happening::what::added) continue;
+                if (next->kind == happening::what::started || next->kind == happening::what::exited || next->kind == happening::what::added)
+                    continue;
                 if (next->kind == happening::what::ended) has_ended[next->peer - on.first] = true;
                 if (next->kind == happening::what::listening && !m_may_start.is_set()) {
                     m_rendezvous = next->text;

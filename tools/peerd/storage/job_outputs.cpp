@@ -155,8 +155,7 @@ covey::task<std::string> job_volumes::outputs::finish() {
     const bool has_succeeded = has_ranks(m_spec) ? m_processes->has_succeeded() : m_processes->has_main_succeeded();
     std::string own;
     if (const std::string names = m_processes->stopped_processes(); !names.empty() && !m_spec.settings.has_helpers) {
-        own = "it has ended while processes that it had started still ran (" + names +
-              "), so their results may be incomplete; let it wait for them, or add --helpers if they may be stopped";
+        own = describe_orphans("it", names);
         if (m_batch) fail_task(m_batch->ended_tasks().empty() ? 0 : m_batch->ended_tasks().back(), std::exchange(own, {}));
     }
     try {
