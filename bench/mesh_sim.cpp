@@ -5,10 +5,10 @@
 //
 // Bytes are those on the wire: payload, what sealing adds, and 28 bytes of IP and UDP headers for each datagram; table exchanges count
 // their payload, in the second in which they are sent. Deaths are silent ones: the machine answers nothing any more.
+#include "../tests/support/sim/fleet.hpp"
 #include "support/report.hpp"
 
 #include <covey/net/seal.hpp>
-#include <covey/sim/fleet.hpp>
 
 #include <malloc.h>
 

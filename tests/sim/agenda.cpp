@@ -1,5 +1,5 @@
 #include <covey/core/random.hpp>
-#include <covey/sim/agenda.hpp>
+#include <support/sim/agenda.hpp>
 
 #include <catch2/catch.hpp>
 

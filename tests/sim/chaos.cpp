@@ -2,7 +2,7 @@
 //
 // COVEY_SIM_SEED=17 runs one seed, COVEY_SIM_SEEDS=2000 so many of them; COVEY_SIM_PEERS and COVEY_SIM_FAULTS='at 1s crash 2'
 // replace what the seed would draw. A failure prints what to call.
-#include <covey/sim/chaos.hpp>
+#include <support/sim/chaos.hpp>
 
 #include "support.hpp"
 

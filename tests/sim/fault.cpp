@@ -1,5 +1,5 @@
 #include <covey/core/error.hpp>
-#include <covey/sim/fault.hpp>
+#include <support/sim/fault.hpp>
 
 #include <catch2/catch.hpp>
 

@@ -1,4 +1,4 @@
-#include <covey/sim/fleet.hpp>
+#include <support/sim/fleet.hpp>
 
 #include <catch2/catch.hpp>
 

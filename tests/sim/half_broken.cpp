@@ -11,7 +11,7 @@
 #include <covey/place/gang.hpp>
 #include <covey/place/team.hpp>
 #include <covey/serve.hpp>
-#include <covey/sim/chaos.hpp>
+#include <support/sim/chaos.hpp>
 
 #include "driven_mesh.hpp"
 

@@ -3,8 +3,8 @@
 #include <covey/call/remote.hpp>
 #include <covey/object/detail/objects.hpp>
 #include <covey/object/object.hpp>
-#include <covey/sim/churn.hpp>
 #include <covey/task/when_all.hpp>
+#include <support/sim/churn.hpp>
 
 #include "machines.hpp"
 

@@ -1,4 +1,4 @@
-#include <covey/sim/invariants.hpp>
+#include <support/sim/invariants.hpp>
 
 #include <catch2/catch.hpp>
 

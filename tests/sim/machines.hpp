@@ -3,7 +3,7 @@
 
 #include "driven_mesh.hpp"
 
-#include <covey/sim/chaos.hpp>
+#include <support/sim/chaos.hpp>
 
 #include <algorithm>
 #include <memory>

@@ -3,9 +3,9 @@
 //
 // COVEY_SIM_SEED=17 runs one seed, COVEY_SIM_SEEDS=500 so many; COVEY_SIM_FAULTS='at 1s crash_new 2' replaces what would be drawn.
 #include <covey/peer.hpp>
-#include <covey/sim/chaos.hpp>
 #include <covey/sim/minimise.hpp>
 #include <covey/sim/simulation.hpp>
+#include <support/sim/chaos.hpp>
 
 #include "started.hpp"
 #include "support.hpp"

@@ -1,5 +1,5 @@
 // The same seed gives the same run with every compiler: two runs are compared with what was recorded of them.
-#include <covey/sim/chaos.hpp>
+#include <support/sim/chaos.hpp>
 
 #include <catch2/catch.hpp>
 

@@ -1,5 +1,5 @@
 // What went wrong in other memberships, tried on ours.
-#include <covey/sim/invariants.hpp>
+#include <support/sim/invariants.hpp>
 
 #include <catch2/catch.hpp>
 

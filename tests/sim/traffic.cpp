@@ -1,5 +1,5 @@
 #include <covey/core/random.hpp>
-#include <covey/sim/traffic.hpp>
+#include <support/sim/traffic.hpp>
 
 #include <catch2/catch.hpp>
 

@@ -9,11 +9,12 @@
 //   a death                        noticed after 100 ms to 200 ms; until then what is sent there is lost
 #pragma once
 
+#include "sim/agenda.hpp"
+
 #include <covey/core/function.hpp>
 #include <covey/core/random.hpp>
 #include <covey/place/detail/job_shares.hpp>
 #include <covey/place/work_finder.hpp>
-#include <covey/sim/agenda.hpp>
 
 #include <algorithm>
 #include <array>

@@ -41,6 +41,9 @@ enum class fault_kind : std::uint8_t {
     count_         ///< not a kind
 };
 
+/// Returns false for the kinds that happen at once.
+bool has_duration(fault_kind kind) noexcept;
+
 /// One thing that goes wrong.
 struct fault {
     duration at{};      ///< since the beginning of the safety phase
@@ -56,6 +59,11 @@ struct fault {
 
 /// In order of `at`.
 using fault_schedule = std::vector<fault>;
+
+namespace detail {
+/// Prints the fewest digits that read back as `value`.
+std::string shortest(double value);
+}  // namespace detail
 
 /// One fault: `at 3.5s for 8s partition 0,1 | 2,3,4`; `at 0s for 20s loss 0.25`; `at 2s for 4s crash_same 5,6`.
 std::string to_string(const fault& f);
@@ -93,7 +101,3 @@ constexpr std::uint32_t fault_bit(fault_kind kind) noexcept { return std::uint32
 fault_schedule draw_schedule(std::uint64_t seed, const fault_shape& shape);
 
 }  // namespace covey::sim
-
-#ifndef COVEY_COMPILED_SIM
-#include <covey/sim/impl/fault.ipp>
-#endif

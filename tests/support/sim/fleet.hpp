@@ -1,14 +1,15 @@
 // Thousands of members without coroutines and sockets: mesh machines driven straight from an event heap.
 #pragma once
 
+#include "agenda.hpp"
+#include "mesh_node.hpp"
+#include "traffic.hpp"
+
 #include <covey/core/function.hpp>
 #include <covey/core/random.hpp>
-#include <covey/sim/agenda.hpp>
 #include <covey/sim/clock.hpp>
-#include <covey/sim/mesh_node.hpp>
 #include <covey/sim/network.hpp>
 #include <covey/sim/trace.hpp>
-#include <covey/sim/traffic.hpp>
 
 #include <cstdint>
 #include <memory>
@@ -258,7 +259,3 @@ private:
 };
 
 }  // namespace covey::sim
-
-#ifndef COVEY_COMPILED_SIM
-#include <covey/sim/impl/fleet.ipp>
-#endif

@@ -1,7 +1,7 @@
 // What must hold at every moment of a fleet's run, whatever the faults.
 #pragma once
 
-#include <covey/sim/fleet.hpp>
+#include "fleet.hpp"
 
 #include <cstdint>
 #include <map>
@@ -66,7 +66,3 @@ private:
 };
 
 }  // namespace covey::sim
-
-#ifndef COVEY_COMPILED_SIM
-#include <covey/sim/impl/invariants.ipp>
-#endif

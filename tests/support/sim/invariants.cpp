@@ -1,19 +1,17 @@
-#pragma once
-
-#include <covey/sim/invariants.hpp>
+#include "invariants.hpp"
 
 #include <algorithm>
 #include <iterator>
 
 namespace covey::sim {
 
-COVEY_SIM_INLINE void invariants::fail(time_point now, host_index h, const std::string& what) {
+void invariants::fail(time_point now, host_index h, const std::string& what) {
     if (!m_failure.empty()) return;
     const auto ms = std::chrono::duration_cast<std::chrono::milliseconds>(now.time_since_epoch()).count();
     m_failure = "after " + std::to_string(ms) + " ms, host " + std::to_string(h) + ": " + what;
 }
 
-COVEY_SIM_INLINE void invariants::on_started(time_point, host_index h, const mesh_node& n) {
+void invariants::on_started(time_point, host_index h, const mesh_node& n) {
     place& p = at(h);
     ++p.starts;
     p.now = {n.epoch(), n.incarnation()};
@@ -22,7 +20,7 @@ COVEY_SIM_INLINE void invariants::on_started(time_point, host_index h, const mes
     highest = std::max(highest, p.now);
 }
 
-COVEY_SIM_INLINE void invariants::on_turn(time_point now, host_index h, const mesh_node& n) {
+void invariants::on_turn(time_point now, host_index h, const mesh_node& n) {
     place& p = at(h);
     if (p.sent > m_fleet.options().how.outputs_max) fail(now, h, std::to_string(p.sent) + " datagrams at once");
     p.sent = 0;
@@ -35,20 +33,20 @@ COVEY_SIM_INLINE void invariants::on_turn(time_point now, host_index h, const me
     highest = std::max(highest, current);
 }
 
-COVEY_SIM_INLINE void invariants::on_datagram_sent(time_point now, host_index by, std::size_t bytes) {
+void invariants::on_datagram_sent(time_point now, host_index by, std::size_t bytes) {
     ++at(by).sent;
     const std::size_t most = m_fleet.options().how.packet_bytes_max;
     if (bytes > most) fail(now, by, "a datagram of " + std::to_string(bytes) + " bytes, more than " + std::to_string(most));
 }
 
 /// Who learns that it was declared dead does not know who else was: it was away itself.
-COVEY_SIM_INLINE void invariants::forget_dead(std::uint64_t process) {
+void invariants::forget_dead(std::uint64_t process) {
     for (auto e = m_ended.lower_bound({process, peer_id{}}); e != m_ended.end() && e->first.first == process;) {
         e = e->second.has_left ? std::next(e) : m_ended.erase(e);
     }
 }
 
-COVEY_SIM_INLINE void invariants::on_sighting(time_point now, host_index observer, const sighting& s) {
+void invariants::on_sighting(time_point now, host_index observer, const sighting& s) {
     using enum sighting::what;
     if (s.kind != joined && s.kind != suspected && s.kind != alive_again && s.kind != dead && s.kind != left && s.kind != rejoined) return;
     // Its own rebirth is reported before the call is over, so before on_turn sees it.

@@ -1,15 +1,13 @@
-#pragma once
+#include "chaos.hpp"
+#include "invariants.hpp"
 
-#include <covey/sim/chaos.hpp>
-#include <covey/sim/impl/fault.ipp>
-#include <covey/sim/invariants.hpp>
 #include <covey/sim/minimise.hpp>
 
 #include <algorithm>
 
 namespace covey::sim {
 
-COVEY_SIM_INLINE fault_player::fault_player(fault_world& world, fault_schedule faults, duration length)
+fault_player::fault_player(fault_world& world, fault_schedule faults, duration length)
     : m_world(world), m_faults(std::move(faults)), m_lasts(m_faults.size()), m_rules(m_faults.size()) {
     for (fault& f : m_faults) {
         f.at = std::min(f.at, length);
@@ -17,7 +15,7 @@ COVEY_SIM_INLINE fault_player::fault_player(fault_world& world, fault_schedule f
     }
 }
 
-COVEY_SIM_INLINE void fault_player::prepare() {
+void fault_player::prepare() {
     constexpr std::uint64_t other_digest = 0x5678;
     for (const fault& f : m_faults) {
         if (f.kind != fault_kind::mixed_digest) continue;
@@ -25,7 +23,7 @@ COVEY_SIM_INLINE void fault_player::prepare() {
     }
 }
 
-COVEY_SIM_INLINE void fault_player::begin() {
+void fault_player::begin() {
     m_base = m_world.net().everywhere();
     for (std::size_t i = 0; i < m_faults.size(); ++i) {
         later(m_faults[i].at, [this, i] { begin_fault(i); });
@@ -41,11 +39,11 @@ void fault_player::later(duration after, Action action) {
     });
 }
 
-COVEY_SIM_INLINE void fault_player::heal() {
+void fault_player::heal() {
     for (std::size_t i = 0; i < m_faults.size(); ++i) end_fault(i);
 }
 
-COVEY_SIM_INLINE void fault_player::set_network() {
+void fault_player::set_network() {
     // Where several last, the worst of each.
     faults now = m_base;
     for (std::size_t i = 0; i < m_faults.size(); ++i) {
@@ -78,12 +76,12 @@ COVEY_SIM_INLINE void fault_player::set_network() {
     }
 }
 
-COVEY_SIM_INLINE void fault_player::lift(std::size_t i) {
+void fault_player::lift(std::size_t i) {
     for (const network::rule_id rule : m_rules[i]) m_world.net().heal(rule);
     m_rules[i].clear();
 }
 
-COVEY_SIM_INLINE void fault_player::flip(std::size_t i, time_point until) {
+void fault_player::flip(std::size_t i, time_point until) {
     const fault& f = m_faults[i];
     const auto half = std::chrono::milliseconds(std::max<std::int64_t>(100, static_cast<std::int64_t>(f.amount * 1000)));
     if (m_rules[i].empty()) {
@@ -94,16 +92,16 @@ COVEY_SIM_INLINE void fault_player::flip(std::size_t i, time_point until) {
     if (m_world.now() + half < until) later(half, [this, i, until] { flip(i, until); });
 }
 
-COVEY_SIM_INLINE void fault_player::forge(std::size_t i, time_point until) {
+void fault_player::forge(std::size_t i, time_point until) {
     const fault& f = m_faults[i];
     for (const host_index h : f.a) m_world.forge(h);
     const auto gap = std::chrono::microseconds(static_cast<std::int64_t>(1e6 / std::clamp(f.amount, 0.01, 1e4)));
     if (m_world.now() + gap < until) later(gap, [this, i, until] { forge(i, until); });
 }
 
-COVEY_SIM_INLINE void fault_player::begin_fault(std::size_t i) {
+void fault_player::begin_fault(std::size_t i) {
     const fault& f = m_faults[i];
-    if (detail::form_of(f.kind).lasts && f.lasts == duration{}) return;
+    if (has_duration(f.kind) && f.lasts == duration{}) return;
     network& net = m_world.net();
     const time_point until = m_world.now() + f.lasts;
     m_lasts[i] = f.lasts > duration{} ? 1 : 0;
@@ -159,7 +157,7 @@ COVEY_SIM_INLINE void fault_player::begin_fault(std::size_t i) {
     }
 }
 
-COVEY_SIM_INLINE void fault_player::end_fault(std::size_t i) {
+void fault_player::end_fault(std::size_t i) {
     if (m_lasts[i] == 0) return;
     m_lasts[i] = 0;
     const fault& f = m_faults[i];
@@ -282,14 +280,13 @@ private:
 
 }  // namespace detail
 
-COVEY_SIM_INLINE chaos_result run_chaos(const chaos_options& options) {
+chaos_result run_chaos(const chaos_options& options) {
     chaos_result result;
     result.failure = detail::chaos_run(options, result).run();
     return result;
 }
 
-COVEY_SIM_INLINE std::string explain(const chaos_options& options, const chaos_result& result, std::string_view command,
-                                     std::size_t tries_max) {
+std::string explain(const chaos_options& options, const chaos_result& result, std::string_view command, std::size_t tries_max) {
     const auto replay = [&](const fault_schedule& faults) {
         std::string text = "COVEY_SIM_SEED=" + std::to_string(options.fleet.seed);
         text.append(" COVEY_SIM_PEERS=").append(std::to_string(options.peers));

@@ -1,9 +1,10 @@
 // Faults at work: a schedule played on a world, and the two phases of a run: safety while they last, liveness after.
 #pragma once
 
+#include "fault.hpp"
+#include "fleet.hpp"
+
 #include <covey/core/function.hpp>
-#include <covey/sim/fault.hpp>
-#include <covey/sim/fleet.hpp>
 #include <covey/sim/network.hpp>
 
 #include <cstdint>
@@ -89,7 +90,3 @@ chaos_result run_chaos(const chaos_options& options);
 std::string explain(const chaos_options& options, const chaos_result& result, std::string_view command, std::size_t tries_max = 60);
 
 }  // namespace covey::sim
-
-#ifndef COVEY_COMPILED_SIM
-#include <covey/sim/impl/chaos.ipp>
-#endif

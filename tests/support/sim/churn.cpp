@@ -1,9 +1,8 @@
-#pragma once
+#include "churn.hpp"
 
 #include <covey/core/error.hpp>
 #include <covey/core/hash.hpp>
 #include <covey/core/random.hpp>
-#include <covey/sim/churn.hpp>
 
 #include <algorithm>
 #include <map>
@@ -127,7 +126,7 @@ private:
 
 }  // namespace detail
 
-COVEY_SIM_INLINE churn draw_churn(std::uint64_t seed, const churn_shape& shape) {
+churn draw_churn(std::uint64_t seed, const churn_shape& shape) {
     if (shape.machines == 0 || shape.processes_per_machine == 0 || shape.max_changes == 0)
         throw error(errc::bad_argument, "draw_churn: machines, processes_per_machine and max_changes must be at least 1");
     return detail::churn_drawer(seed, shape).draw();

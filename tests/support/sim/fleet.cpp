@@ -1,7 +1,6 @@
-#pragma once
+#include "fleet.hpp"
 
 #include <covey/core/error.hpp>
-#include <covey/sim/fleet.hpp>
 
 #include <algorithm>
 #include <cassert>
@@ -10,7 +9,7 @@
 
 namespace covey::sim {
 
-COVEY_SIM_INLINE fleet::fleet(const fleet_options& options)
+fleet::fleet(const fleet_options& options)
     : m_options(options),
       m_random(hash_combine(options.seed, 1)),
       m_network(hash_combine(options.seed, 3), options.network),
@@ -19,7 +18,7 @@ COVEY_SIM_INLINE fleet::fleet(const fleet_options& options)
     m_traffic.begin(m_now);
 }
 
-COVEY_SIM_INLINE fleet::seat& fleet::at(host_index h) {
+fleet::seat& fleet::at(host_index h) {
     constexpr host_index hosts_max = (1u << 24) - 2;
     if (h >= hosts_max) throw error(errc::overloaded, "a fleet has room for " + std::to_string(hosts_max) + " hosts");
     while (h >= m_seats.size()) {
@@ -34,7 +33,7 @@ COVEY_SIM_INLINE fleet::seat& fleet::at(host_index h) {
     return m_seats[h];
 }
 
-COVEY_SIM_INLINE void fleet::start(host_index h, comeback how) {
+void fleet::start(host_index h, comeback how) {
     seat& s = at(h);
     if (s.node) return;
     ++s.life;
@@ -62,13 +61,13 @@ COVEY_SIM_INLINE void fleet::start(host_index h, comeback how) {
     settle(h);
 }
 
-COVEY_SIM_INLINE void fleet::kill(host_index h) {
+void fleet::kill(host_index h) {
     if (node(h) == nullptr) return;
     m_trace.add(m_now, h, trace_kind::host_killed);
     end_process(h, false);
 }
 
-COVEY_SIM_INLINE void fleet::end_process(host_index h, bool had_left) {
+void fleet::end_process(host_index h, bool had_left) {
     seat& s = m_seats[h];
     expect(s, false);
     s.node = nullptr;
@@ -79,7 +78,7 @@ COVEY_SIM_INLINE void fleet::end_process(host_index h, bool had_left) {
     for (fleet_watch* w : m_watches) w->on_ended(m_now, h, had_left);
 }
 
-COVEY_SIM_INLINE void fleet::leave(host_index h) {
+void fleet::leave(host_index h) {
     if (node(h) == nullptr || !m_seats[h].is_expected) return;
     seat& s = m_seats[h];
     expect(s, false);
@@ -87,23 +86,23 @@ COVEY_SIM_INLINE void fleet::leave(host_index h) {
     settle(h);
 }
 
-COVEY_SIM_INLINE void fleet::pause(host_index h, duration span) {
+void fleet::pause(host_index h, duration span) {
     if (node(h) == nullptr) return;
     m_trace.add(m_now, h, trace_kind::host_paused, static_cast<std::uint64_t>(span.count()));
     m_seats[h].paused_until = std::max(m_seats[h].paused_until, after(m_now, span));
 }
 
-COVEY_SIM_INLINE void fleet::set_drift(host_index h, std::int64_t ppm) {
+void fleet::set_drift(host_index h, std::int64_t ppm) {
     at(h).clock.set_drift(m_now, ppm);
     if (m_seats[h].node) settle(h);
 }
 
-COVEY_SIM_INLINE void fleet::step_clock(host_index h, duration forward) {
+void fleet::step_clock(host_index h, duration forward) {
     at(h).clock.step(forward);
     if (m_seats[h].node) settle(h);
 }
 
-COVEY_SIM_INLINE void fleet::expect(seat& s, bool expected) {
+void fleet::expect(seat& s, bool expected) {
     if (s.is_expected == expected) return;
     if (s.is_right) --m_right;
     s.is_right = false;
@@ -114,7 +113,7 @@ COVEY_SIM_INLINE void fleet::expect(seat& s, bool expected) {
     m_recount = true;
 }
 
-COVEY_SIM_INLINE std::size_t fleet::agreed() {
+std::size_t fleet::agreed() {
     if (m_recount) {
         m_recount = false;
         m_right = 0;
@@ -126,7 +125,7 @@ COVEY_SIM_INLINE std::size_t fleet::agreed() {
     return m_right;
 }
 
-COVEY_SIM_INLINE std::string fleet::disagreement() {
+std::string fleet::disagreement() {
     if (all_agree()) return {};
     std::string text = std::to_string(m_right) + " of " + std::to_string(m_expected_count) + " members see exactly each other";
     for (host_index h = 0; h < host_count(); ++h) {
@@ -149,18 +148,18 @@ COVEY_SIM_INLINE std::string fleet::disagreement() {
     return text;
 }
 
-COVEY_SIM_INLINE bool fleet::is_running(peer_id id, epoch_t epoch) const noexcept {
+bool fleet::is_running(peer_id id, epoch_t epoch) const noexcept {
     const mesh_node* n = node(host_of(id));
     return n != nullptr && n->id() == id && n->epoch() == epoch;
 }
 
-COVEY_SIM_INLINE host_index fleet::host_at(const endpoint& e) const noexcept {
+host_index fleet::host_at(const endpoint& e) const noexcept {
     if (!e.is_v4() || e.address[12] != 10 || e.port != port) return no_host;
     const std::uint32_t number = (std::uint32_t{e.address[13]} << 16) | (std::uint32_t{e.address[14]} << 8) | e.address[15];
     return number == 0 || number > m_seats.size() ? no_host : number - 1;
 }
 
-COVEY_SIM_INLINE std::uint32_t fleet::put(parcel&& p) {
+std::uint32_t fleet::put(parcel&& p) {
     if (m_free_parcels.empty()) {
         m_parcels.emplace_back();
         m_free_parcels.push_back(static_cast<std::uint32_t>(m_parcels.size() - 1));
@@ -171,20 +170,20 @@ COVEY_SIM_INLINE std::uint32_t fleet::put(parcel&& p) {
     return index;
 }
 
-COVEY_SIM_INLINE void fleet::release(std::uint32_t index) {
+void fleet::release(std::uint32_t index) {
     parcel& p = m_parcels[index];
     if (--p.copies != 0) return;
     p.bytes = {};
     m_free_parcels.push_back(index);
 }
 
-COVEY_SIM_INLINE time_point fleet::schedule(time_point when, happening kind, host_index h, std::uint32_t payload, bool put_off) {
+time_point fleet::schedule(time_point when, happening kind, host_index h, std::uint32_t payload, bool put_off) {
     when = std::max(when, m_now);
     m_agenda.add({when, static_cast<std::uint8_t>(kind), put_off, h, payload});
     return when;
 }
 
-COVEY_SIM_INLINE void fleet::call_after(duration delay, unique_function<void()> what) {
+void fleet::call_after(duration delay, unique_function<void()> what) {
     if (m_free_actions.empty()) {
         m_actions.emplace_back();
         m_free_actions.push_back(static_cast<std::uint32_t>(m_actions.size() - 1));
@@ -195,7 +194,7 @@ COVEY_SIM_INLINE void fleet::call_after(duration delay, unique_function<void()> 
     schedule(after(m_now, delay), happening::action, no_host, index);
 }
 
-COVEY_SIM_INLINE bool fleet::step() {
+bool fleet::step() {
     if (m_agenda.empty()) return false;
     if (m_agenda.size() > pending_max) {
         throw error(errc::overloaded, "the fleet with seed " + std::to_string(m_options.seed) + " has " + std::to_string(m_agenda.size()) +
@@ -208,13 +207,13 @@ COVEY_SIM_INLINE bool fleet::step() {
     return true;
 }
 
-COVEY_SIM_INLINE void fleet::run_for(duration span) {
+void fleet::run_for(duration span) {
     const time_point end = after(m_now, span);
     while (m_agenda.next_time() <= end && step()) {}
     m_now = end;
 }
 
-COVEY_SIM_INLINE void fleet::run(const agenda::entry& e) {
+void fleet::run(const agenda::entry& e) {
     const auto kind = static_cast<happening>(e.kind);
     if (kind == happening::action) {
         ++m_events;
@@ -245,7 +244,7 @@ COVEY_SIM_INLINE void fleet::run(const agenda::entry& e) {
     settle(e.host);
 }
 
-COVEY_SIM_INLINE bool fleet::admit(const agenda::entry& e, seat& s) {
+bool fleet::admit(const agenda::entry& e, seat& s) {
     const auto kind = static_cast<happening>(e.kind);
     time_point begin = std::max(m_now, s.paused_until);
     if (!e.put_off) {
@@ -280,7 +279,7 @@ COVEY_SIM_INLINE bool fleet::admit(const agenda::entry& e, seat& s) {
     return false;
 }
 
-COVEY_SIM_INLINE void fleet::deliver(const agenda::entry& e, seat& s) {
+void fleet::deliver(const agenda::entry& e, seat& s) {
     const time_point local = s.clock.local(m_now);
     switch (static_cast<happening>(e.kind)) {
         case happening::action: break;
@@ -332,7 +331,7 @@ struct fleet::drain_sink {
 };
 
 /// After each call into a member: sends what it has to say, and sets its timer.
-COVEY_SIM_INLINE void fleet::settle(host_index h) {
+void fleet::settle(host_index h) {
     seat& s = m_seats[h];
     mesh_node& n = *s.node;
     n.drain(drain_sink{*this, h});
@@ -358,12 +357,12 @@ COVEY_SIM_INLINE void fleet::settle(host_index h) {
     if (when < s.armed) s.armed = schedule(when, happening::timer, h);
 }
 
-COVEY_SIM_INLINE void fleet::saw(host_index observer, const sighting& s) {
+void fleet::saw(host_index observer, const sighting& s) {
     if (s.kind == sighting::what::dead && is_running(s.subject, s.epoch)) ++m_false_deaths;
     for (fleet_watch* w : m_watches) w->on_sighting(m_now, observer, s);
 }
 
-COVEY_SIM_INLINE void fleet::send_datagram(host_index from, const endpoint& to, byte_buffer&& bytes) {
+void fleet::send_datagram(host_index from, const endpoint& to, byte_buffer&& bytes) {
     if (m_datagrams++ % 64 == 0) {
         m_sample.clear();
         m_sample.append(bytes);
@@ -381,25 +380,25 @@ COVEY_SIM_INLINE void fleet::send_datagram(host_index from, const endpoint& to, 
     for (unsigned i = 0; i < fate.copies; ++i) schedule(after(m_now, fate.delay[i]), happening::datagram, target, index);
 }
 
-COVEY_SIM_INLINE void fleet::forge(host_index h, host_index from, bytes_view bytes) {
+void fleet::forge(host_index h, host_index from, bytes_view bytes) {
     at(h);
     parcel p{.from = from};
     p.bytes.append(bytes);
     schedule(m_now, happening::datagram, h, put(std::move(p)));
 }
 
-COVEY_SIM_INLINE void fleet::forge(host_index h) {
+void fleet::forge(host_index h) {
     byte_buffer bytes;
     mesh_node::forge(m_forger, m_sample, bytes);
     forge(h, static_cast<host_index>(m_forger.below(host_count())), bytes);
 }
 
-COVEY_SIM_INLINE void fleet::fail_stream(host_index sender, host_index to, bool refused, time_point when) {
+void fleet::fail_stream(host_index sender, host_index to, bool refused, time_point when) {
     if (node(sender) == nullptr) return;
     schedule(when, happening::stream_failed, sender, put({.from = to, .life = m_seats[sender].life, .refused = refused}));
 }
 
-COVEY_SIM_INLINE void fleet::send_stream(host_index from, const endpoint& to, byte_buffer&& bytes) {
+void fleet::send_stream(host_index from, const endpoint& to, byte_buffer&& bytes) {
     m_traffic.sent(from, bytes.size());
     const host_index target = host_at(to);
     if (target == no_host) return fail_stream(from, 0, false, after(m_now, connect_timeout));

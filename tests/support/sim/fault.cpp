@@ -1,9 +1,8 @@
-#pragma once
+#include "fault.hpp"
 
 #include <covey/core/detail/concat.hpp>
 #include <covey/core/error.hpp>
 #include <covey/core/random.hpp>
-#include <covey/sim/fault.hpp>
 
 #include <algorithm>
 #include <array>
@@ -42,7 +41,7 @@ inline constexpr std::array<fault_form, static_cast<std::size_t>(fault_kind::cou
 
 inline const fault_form& form_of(fault_kind kind) noexcept { return fault_forms[static_cast<std::size_t>(kind)]; }
 
-inline std::string shortest(double value) {
+std::string shortest(double value) {
     char text[32];
     const auto end = std::to_chars(text, text + sizeof text, value).ptr;
     return {text, end};
@@ -311,7 +310,9 @@ private:
 
 }  // namespace detail
 
-COVEY_SIM_INLINE std::string to_string(const fault& f) {
+bool has_duration(fault_kind kind) noexcept { return detail::form_of(kind).lasts; }
+
+std::string to_string(const fault& f) {
     const detail::fault_form& form = detail::form_of(f.kind);
     std::string out = "at " + detail::seconds_text(f.at);
     if (form.lasts) out += " for " + detail::seconds_text(f.lasts);
@@ -328,7 +329,7 @@ COVEY_SIM_INLINE std::string to_string(const fault& f) {
     return out;
 }
 
-COVEY_SIM_INLINE std::string to_string(const fault_schedule& faults) {
+std::string to_string(const fault_schedule& faults) {
     std::string out;
     for (const fault& f : faults) {
         if (!out.empty()) out += "; ";
@@ -337,7 +338,7 @@ COVEY_SIM_INLINE std::string to_string(const fault_schedule& faults) {
     return out;
 }
 
-COVEY_SIM_INLINE fault_schedule parse_schedule(std::string_view text) {
+fault_schedule parse_schedule(std::string_view text) {
     fault_schedule faults;
     while (!text.empty()) {
         const std::size_t end = std::min(text.find_first_of(";\n"), text.size());
@@ -351,7 +352,7 @@ COVEY_SIM_INLINE fault_schedule parse_schedule(std::string_view text) {
     return faults;
 }
 
-COVEY_SIM_INLINE fault_schedule draw_schedule(std::uint64_t seed, const fault_shape& shape) {
+fault_schedule draw_schedule(std::uint64_t seed, const fault_shape& shape) {
     if (shape.hosts == 0) return {};
     return detail::fault_drawer(seed, shape).draw();
 }

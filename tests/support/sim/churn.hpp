@@ -1,7 +1,7 @@
 // Schedules in which machines with several peers are lost, peers leave gracefully, and peers join late.
 #pragma once
 
-#include <covey/sim/fault.hpp>
+#include "fault.hpp"
 
 #include <chrono>
 #include <cstddef>
@@ -30,7 +30,3 @@ struct churn {
 churn draw_churn(std::uint64_t seed, const churn_shape& shape = {});
 
 }  // namespace covey::sim
-
-#ifndef COVEY_COMPILED_SIM
-#include <covey/sim/impl/churn.ipp>
-#endif
