@@ -36,12 +36,7 @@ struct frame_cache {
 
 inline constinit thread_local frame_cache this_frame_cache;
 
-#if defined(__clang__) && __clang_major__ < 17
-COVEY_NOINLINE  // as this_thread_state
-#endif
-    inline frame_cache& frames() noexcept {
-    return this_frame_cache;
-}
+inline frame_cache& frames() noexcept { return this_frame_cache; }
 
 /// Where the lists are empty; and where they are full.
 void* new_frame(frame_cache& cache, std::size_t size_class);

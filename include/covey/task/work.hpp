@@ -57,11 +57,7 @@ struct thread_state {
 
 inline constinit thread_local thread_state this_thread;
 
-// Clang up to 16 keeps the address of a thread-local across a suspension point (llvm 47179, 63022). GCC splits a coroutine
-// before it optimises, so that nothing but the frame outlives a suspension.
-#if defined(__clang__) && __clang_major__ < 17
-COVEY_NOINLINE
-#endif
+// May be inlined: the supported compilers do not keep the address of a thread-local across a suspension point.
 inline thread_state& this_thread_state() noexcept { return this_thread; }
 
 inline constexpr std::uintptr_t most_stack = 8 * 1024;

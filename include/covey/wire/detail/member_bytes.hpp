@@ -12,7 +12,7 @@ namespace covey::wire::detail {
 /// Only Clang can tell `number` from `maybe_address`. Bytes of which nothing is known count as padding.
 enum class byte_kind : std::uint8_t { padding = 0, number = 1, maybe_address = 0xff };
 
-#if defined(__clang__) && __clang_major__ >= 15 && !defined(__NVCC__)
+#if defined(__clang__) && !defined(__NVCC__)
 
 inline constexpr bool knows_pointers = true;
 
@@ -77,7 +77,7 @@ inline constexpr bool knows_pointers = false;
 template <class T>
 struct member_bytes {
     explicit member_bytes([[maybe_unused]] const T& any) noexcept {
-#if defined(__clang__) && __clang_major__ >= 15 && !defined(__NVCC__)
+#if defined(__clang__) && !defined(__NVCC__)
         member_marker marker(std::addressof(any), sizeof(T), kinds.data());
         marker.mark(any);
         marker.mark_references();
