@@ -57,15 +57,7 @@ public:
         using waiter::await_ready;
         template <class Promise>
         bool await_suspend(std::coroutine_handle<Promise> self) {
-            const task_context& context = detail::context_of(self);
-            if (!may_start(context)) return false;
-            async_mutex& m = m_mutex;
-            m.m_lock.lock();
-            if (!std::exchange(m.m_locked, true)) {
-                m.m_lock.unlock();
-                return false;
-            }
-            return park(m.m_lock, m.m_waiters, self, context);
+            return park_unless(m_mutex.m_lock, m_mutex.m_waiters, self, [this] { return !std::exchange(m_mutex.m_locked, true); });
         }
         guard await_resume() {
             resumed();

@@ -29,15 +29,7 @@ public:
         using waiter::await_ready;
         template <class Promise>
         bool await_suspend(std::coroutine_handle<Promise> self) {
-            const task_context& context = detail::context_of(self);
-            if (!may_start(context)) return false;
-            event& e = m_event;
-            e.m_lock.lock();
-            if (e.m_set) {
-                e.m_lock.unlock();
-                return false;
-            }
-            return park(e.m_lock, e.m_waiters, self, context);
+            return park_unless(m_event.m_lock, m_event.m_waiters, self, [this] { return m_event.m_set; });
         }
         void await_resume() { resumed(); }
 

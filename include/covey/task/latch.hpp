@@ -32,16 +32,8 @@ public:
         using waiter::await_ready;
         template <class Promise>
         bool await_suspend(std::coroutine_handle<Promise> self) {
-            const task_context& context = detail::context_of(self);
             if (m_arrive != 0) m_latch.count_down(m_arrive);
-            if (!may_start(context)) return false;
-            latch& l = m_latch;
-            l.m_lock.lock();
-            if (l.m_left == 0) {
-                l.m_lock.unlock();
-                return false;
-            }
-            return park(l.m_lock, l.m_waiters, self, context);
+            return park_unless(m_latch.m_lock, m_latch.m_waiters, self, [this] { return m_latch.m_left == 0; });
         }
         void await_resume() { resumed(); }
 

@@ -20,15 +20,7 @@ public:
         using waiter::await_ready;
         template <class Promise>
         bool await_suspend(std::coroutine_handle<Promise> self) {
-            const task_context& context = context_of(self);
-            if (!may_start(context)) return false;
-            change_list& list = m_list;
-            list.m_lock.lock();
-            if (list.m_count > m_seen || list.m_is_closed) {
-                list.m_lock.unlock();
-                return false;
-            }
-            return park(list.m_lock, list.m_waiting, self, context);
+            return park_unless(m_list.m_lock, m_list.m_waiting, self, [this] { return m_list.m_count > m_seen || m_list.m_is_closed; });
         }
         void await_resume() { resumed(); }
 

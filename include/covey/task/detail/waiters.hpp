@@ -72,6 +72,17 @@ protected:
         return m_gate.fetch_sub(1, std::memory_order_acq_rel) != 1;
     }
 
+    /// All of an `await_suspend`: parks in `line` unless the task is stopped or `may_pass`, which runs under `lock`, returns true.
+    template <class Promise, class MayPass>
+    bool park_unless(spin_lock& lock, waiter_list& line, std::coroutine_handle<Promise> self, MayPass may_pass) {
+        const task_context& context = context_of(self);
+        if (!may_start(context)) return false;
+        lock.lock();
+        if (!may_pass()) return park(lock, line, self, context);
+        lock.unlock();
+        return false;
+    }
+
     /// The first thing in await_resume. Throws `stopped` if that is why it goes on.
     void resumed() {
         if (m_context != nullptr) [[unlikely]] {

@@ -81,13 +81,8 @@ public:
     using waiter::await_ready;
     template <class Promise>
     bool await_suspend(std::coroutine_handle<Promise> self) {
-        const task_context& context = context_of(self);
-        if (!may_start(context)) return false;
         race& root = *m_self->owner->root;
-        root.lock.lock();
-        if (!can_claim(m_self)) return park(root.lock, root.refused, self, context);
-        root.lock.unlock();
-        return false;
+        return park_unless(root.lock, root.refused, self, [this] { return can_claim(m_self); });
     }
     void await_resume() { resumed(); }
 
