@@ -61,4 +61,14 @@ inline std::uint32_t cgroup_memory_mib(std::istream& groups, const std::string& 
     return tightest_limit(groups, root, "memory", [](const std::string& folder) { return cgroup_memory_mib(folder); });
 }
 
+/// Returns what `read`, one of the two above, finds for this process; 0 if it finds no limit, or runs out of memory.
+inline std::uint32_t own_cgroup_limit(std::uint32_t (*read)(std::istream&, const std::string&)) noexcept {
+    try {
+        std::ifstream groups("/proc/self/cgroup");
+        return read(groups, "/sys/fs/cgroup");
+    } catch (...) {
+        return 0;
+    }
+}
+
 }  // namespace covey::detail

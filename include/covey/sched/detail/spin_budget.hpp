@@ -7,23 +7,13 @@
 #include <algorithm>
 #include <chrono>
 #include <cstddef>
-#include <exception>
-#include <fstream>
 
 namespace covey::detail {
 
 /// Returns the CPUs that this process's control group grants, as of the first call; 0 if it may use the whole host.
 inline unsigned cpu_limit() noexcept {
-    static const unsigned limit = []() noexcept -> unsigned {
-        try {
-            std::ifstream groups("/proc/self/cgroup");
-            const unsigned granted = cgroup_cpus(groups, "/sys/fs/cgroup");
-            return granted < host_load::cpus() ? granted : 0;
-        } catch (const std::exception&) {
-            return 0;
-        }
-    }();
-    return limit;
+    static const unsigned granted = own_cgroup_limit(cgroup_cpus);
+    return granted < host_load::cpus() ? granted : 0;
 }
 
 inline bool exceeds_cpu_limit(std::size_t threads) noexcept { return cpu_limit() != 0 && threads > cpu_limit(); }

@@ -7,7 +7,6 @@
 
 #include <algorithm>
 #include <cstdlib>
-#include <fstream>
 #include <thread>
 
 namespace covey {
@@ -25,13 +24,8 @@ COVEY_INLINE unsigned default_concurrency() noexcept {
         if (wanted > 0) return static_cast<unsigned>(std::min(wanted, 4096));
     }
     const unsigned cpus = available_cpus();
-    try {
-        std::ifstream groups("/proc/self/cgroup");
-        const unsigned granted = detail::cgroup_cpus(groups, "/sys/fs/cgroup");
-        return granted == 0 ? cpus : std::min(cpus, granted);
-    } catch (...) {
-        return cpus;  // out of memory, at worst: the mask is a good answer too
-    }
+    const unsigned granted = detail::own_cgroup_limit(detail::cgroup_cpus);
+    return granted == 0 ? cpus : std::min(cpus, granted);
 }
 
 }  // namespace covey

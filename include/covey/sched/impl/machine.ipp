@@ -7,7 +7,6 @@
 
 #include <algorithm>
 #include <cstdlib>
-#include <fstream>
 #include <utility>
 
 #include <sys/prctl.h>
@@ -20,13 +19,8 @@ COVEY_INLINE std::uint32_t machine_memory_mib() noexcept {
     const auto all = pages > 0 && bytes > 0
                          ? static_cast<std::uint32_t>((static_cast<std::uint64_t>(pages) * static_cast<std::uint64_t>(bytes)) >> 20)
                          : 0;
-    try {
-        std::ifstream groups("/proc/self/cgroup");
-        const std::uint32_t granted = detail::cgroup_memory_mib(groups, "/sys/fs/cgroup");
-        return granted == 0 ? all : std::min(all, granted);
-    } catch (...) {
-        return all;  // out of memory, of all things
-    }
+    const std::uint32_t granted = detail::own_cgroup_limit(detail::cgroup_memory_mib);
+    return granted == 0 ? all : std::min(all, granted);
 }
 
 COVEY_INLINE std::vector<std::string> machine_gpus() {
