@@ -153,17 +153,24 @@ COVEY_INLINE task<void> peer::wait_for_members(std::size_t n, time_span limit) {
     co_await detail::share_first_members(this);
 }
 
+namespace detail {
+
+template <auto Question>
+auto ask_peer(peer& self, peer_id id) {
+    return self.remote(on(id, {.deadline = std::chrono::seconds(5)}), control_fn<Question>());
+}
+
+}  // namespace detail
+
 COVEY_INLINE call_statistics peer::call_statistics() const { return m_state->calls->records().counters.read(); }
 
 COVEY_INLINE task<call_statistics> peer::call_statistics_of(peer_id id) {
-    return remote(on(id, {.deadline = std::chrono::seconds(5)}), control_fn<detail::tell_call_statistics>());
+    return detail::ask_peer<detail::tell_call_statistics>(*this, id);
 }
 
 COVEY_INLINE std::vector<waiting_calls> peer::why() const { return m_state->calls->waiting(); }
 
-COVEY_INLINE task<std::vector<waiting_calls>> peer::why_at(peer_id id) {
-    return remote(on(id, {.deadline = std::chrono::seconds(5)}), control_fn<detail::tell_waiting>());
-}
+COVEY_INLINE task<std::vector<waiting_calls>> peer::why_at(peer_id id) { return detail::ask_peer<detail::tell_waiting>(*this, id); }
 
 COVEY_INLINE std::vector<demand> peer::demand() const {
     std::vector<covey::demand> all = m_state->work->queued_demand();
@@ -174,20 +181,18 @@ COVEY_INLINE std::vector<demand> peer::demand() const {
 
 COVEY_INLINE void peer::set_node_types(std::vector<node_type> types) { m_state->calls->records().demand.set_node_types(std::move(types)); }
 
-COVEY_INLINE task<std::vector<running_call>> peer::running_at(peer_id id) {
-    return remote(on(id, {.deadline = std::chrono::seconds(5)}), control_fn<detail::tell_running>());
-}
+COVEY_INLINE task<std::vector<running_call>> peer::running_at(peer_id id) { return detail::ask_peer<detail::tell_running>(*this, id); }
 
 COVEY_INLINE placement_statistics peer::placement_statistics() const { return m_state->work->statistics(); }
 
 COVEY_INLINE task<placement_statistics> peer::placement_statistics_of(peer_id id) {
-    return remote(on(id, {.deadline = std::chrono::seconds(5)}), control_fn<&place::placement::tell_statistics>());
+    return detail::ask_peer<&place::placement::tell_statistics>(*this, id);
 }
 
 COVEY_INLINE rdma_statistics peer::rdma_statistics() const { return detail::rdma_service::of(*m_state->calls).statistics(); }
 
 COVEY_INLINE task<rdma_statistics> peer::rdma_statistics_of(peer_id id) {
-    return remote(on(id, {.deadline = std::chrono::seconds(5)}), control_fn<detail::tell_rdma_statistics>());
+    return detail::ask_peer<detail::tell_rdma_statistics>(*this, id);
 }
 
 namespace detail {
@@ -201,9 +206,7 @@ inline task<metrics::snapshot> tell_metrics() {
 }
 }  // namespace detail
 
-COVEY_INLINE task<metrics::snapshot> peer::metrics_of(peer_id id) {
-    return remote(on(id, {.deadline = std::chrono::seconds(5)}), control_fn<detail::tell_metrics>());
-}
+COVEY_INLINE task<metrics::snapshot> peer::metrics_of(peer_id id) { return detail::ask_peer<detail::tell_metrics>(*this, id); }
 
 COVEY_INLINE std::vector<detail::failed_call> detail::tell_failed_calls(context& ctx) {
     static_cast<void>(&expose<tell_failed_calls>::registration);  // only peerd calls it
@@ -214,9 +217,7 @@ COVEY_INLINE std::vector<detail::failed_call> detail::tell_failed_calls(context&
 
 COVEY_INLINE span_list peer::spans() const { return m_state->calls->spans(); }
 
-COVEY_INLINE task<span_list> peer::spans_of(peer_id id) {
-    return remote(on(id, {.deadline = std::chrono::seconds(5)}), control_fn<detail::tell_spans>());
-}
+COVEY_INLINE task<span_list> peer::spans_of(peer_id id) { return detail::ask_peer<detail::tell_spans>(*this, id); }
 
 COVEY_INLINE mesh::rejection_counts peer::rejections() const { return m_state->membership->rejections(); }
 COVEY_INLINE net::link_table_statistics peer::link_statistics() const { return m_state->links->statistics(); }

@@ -329,10 +329,8 @@ struct peer::state final : net::link_events {
         if (!mesh::is_key_message(body) && !mesh::is_view_message(body)) answer = membership->answer_onlooker(body);
         if (answer.empty() && (closing.load(std::memory_order_acquire) || membership->has_left())) return;
         if (answer.empty()) throw error(errc::auth_failed, "a membership message from a peer whose certificate says it may only call");
-        wire::frame_header h;
-        h.kind = wire::frame_kind::mesh;
         try {
-            link.send(h, answer.view());
+            link.send({.kind = wire::frame_kind::mesh}, answer.view());
         } catch (const error&) {
             // It is going down or full; who asked asks again.
         }
@@ -451,9 +449,7 @@ struct peer::state final : net::link_events {
                 if (still == nullptr) return;
                 try {
                     if (link == nullptr) throw error(static_cast<errc>(why.value()), text);
-                    wire::frame_header h;
-                    h.kind = wire::frame_kind::mesh;
-                    link->send(h, message.view());
+                    link->send({.kind = wire::frame_kind::mesh}, message.view());
                 } catch (const error& e) {
                     if (e.code() == errc::auth_failed || e.code() == errc::wrong_cluster) {
                         refused(e);

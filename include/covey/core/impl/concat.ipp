@@ -10,15 +10,7 @@ COVEY_INLINE void text_piece::append_to(std::string& out) const {
         out += m_text;
         return;
     }
-    std::uint64_t rest = m_kind == kind::negative ? 0 - m_number : m_number;
-    char digits[21];
-    char* first = digits + sizeof digits;
-    do {
-        *--first = static_cast<char>('0' + rest % 10);
-        rest /= 10;
-    } while (rest != 0);
-    if (m_kind == kind::negative) *--first = '-';
-    out.append(first, static_cast<std::size_t>(digits + sizeof digits - first));
+    out += m_kind == kind::negative ? std::to_string(static_cast<std::int64_t>(m_number)) : std::to_string(m_number);
 }
 
 COVEY_INLINE std::string concat(std::initializer_list<text_piece> pieces) {

@@ -18,10 +18,7 @@ namespace covey::detail {
 struct metric_series {
     explicit metric_series(const std::vector<double>& upper) : bounds(upper), buckets(upper.empty() ? 0 : upper.size() + 1) {}
 
-    void add(double amount) noexcept {
-        double old = value.load(std::memory_order_relaxed);
-        while (!value.compare_exchange_weak(old, old + amount, std::memory_order_relaxed)) {}
-    }
+    void add(double amount) noexcept { value.fetch_add(amount, std::memory_order_relaxed); }
 
     const std::vector<double> bounds;
     std::vector<std::atomic<std::uint64_t>> buckets;

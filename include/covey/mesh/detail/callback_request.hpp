@@ -47,10 +47,7 @@ struct callback_request {
 };
 
 inline bool is_callback_request(bytes_view bytes) noexcept {
-    std::uint16_t magic = 0;
-    if (bytes.size() != callback_request::encoded_bytes) return false;
-    std::memcpy(&magic, bytes.data(), sizeof magic);
-    return magic == callback_request::magic;
+    return bytes.size() == callback_request::encoded_bytes && byte_reader(bytes).number<std::uint16_t>() == callback_request::magic;
 }
 
 }  // namespace covey::mesh::detail

@@ -39,9 +39,7 @@ public:
                                   q->asked = link->peer();
                                   q->over = link.get();
                               }
-                              wire::frame_header h;
-                              h.kind = wire::frame_kind::mesh;
-                              link->send(h, [&request](byte_buffer& out) { encode(out, request); });
+                              link->send({.kind = wire::frame_kind::mesh}, [&request](byte_buffer& out) { encode(out, request); });
                           } catch (const error& e) {
                               q->end(std::nullopt, error(errc::link_lost, e.what(), link->peer()));  // it ends at this moment
                           }

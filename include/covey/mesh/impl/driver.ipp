@@ -82,12 +82,10 @@ public:
     }
 
     void leave(unique_function<void()> done) {
-        std::unique_lock lock(m_mutex);
-        if (m_closed) return;
-        if (done) m_on_left = std::move(done);
-        m_machine.leave(m_env.now());
-        arm();
-        deliver(lock);
+        act([&](machine& m, time_point now) {
+            if (done) m_on_left = std::move(done);
+            m.leave(now);
+        });
     }
 
     std::shared_ptr<const view> members(std::optional<duration> loads_age_max = {}) const {

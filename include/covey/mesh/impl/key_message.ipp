@@ -29,10 +29,7 @@ inline std::uint64_t read_key_front(byte_reader& in, std::uint8_t kind) {
 }  // namespace detail
 
 COVEY_INLINE bool is_key_message(bytes_view bytes) noexcept {
-    std::uint16_t magic = 0;
-    if (bytes.size() < 4) return false;
-    std::memcpy(&magic, bytes.data(), sizeof magic);
-    return magic == detail::key_message_magic;
+    return bytes.size() >= 4 && byte_reader(bytes).number<std::uint16_t>() == detail::key_message_magic;
 }
 
 COVEY_INLINE bool is_key_request(bytes_view bytes) noexcept {

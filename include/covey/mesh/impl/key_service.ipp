@@ -45,10 +45,8 @@ COVEY_INLINE void key_service::on_message(net::link& from, bytes_view bytes) {
     if (mesh::is_key_request(bytes)) {
         const mesh::key_request request = mesh::decode_key_request(bytes);
         const mesh::key_reply reply = apply(request.change, request.number, from.peer());
-        wire::frame_header h;
-        h.kind = wire::frame_kind::mesh;
         try {
-            from.send(h, [&reply](byte_buffer& out) { mesh::encode(out, reply); });
+            from.send({.kind = wire::frame_kind::mesh}, [&reply](byte_buffer& out) { mesh::encode(out, reply); });
         } catch (const error&) {
             // The link is going down or full; who asked asks again.
         }

@@ -88,13 +88,11 @@ COVEY_INLINE std::vector<peer_id> reach_service::pick_linked(const mesh::view& v
 }
 
 COVEY_INLINE void reach_service::send(const member& to, const request& what) {
-    wire::frame_header header;
-    header.kind = wire::frame_kind::mesh;
     byte_buffer bytes = what.encode();
     for (const std::shared_ptr<net::link>& each : m_links.links()) {
         if (each->peer() != to.id()) continue;
         try {
-            return each->send(header, bytes.view());
+            return each->send({.kind = wire::frame_kind::mesh}, bytes.view());
         } catch (const error&) {
             // It is closing or full.
         }

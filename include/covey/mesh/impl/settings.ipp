@@ -6,6 +6,7 @@
 #include <covey/mesh/detail/row_index.hpp>
 #include <covey/mesh/exchange.hpp>
 #include <covey/mesh/settings.hpp>
+#include <covey/wire/aggregate.hpp>
 
 #include <array>
 #include <utility>
@@ -71,24 +72,7 @@ inline constexpr std::array all_settings{
     size_setting("outputs_max", &config::outputs_max, 64, std::size_t{1} << 24, "max queued datagrams; more are dropped"),
 };
 
-/// How many members an aggregate has.
-struct any_value {
-    template <class T>
-    constexpr operator T() const;
-};
-template <class T, std::size_t... I>
-consteval bool takes(std::index_sequence<I...>) {
-    return requires { T{(static_cast<void>(I), any_value{})...}; };
-}
-template <class T, std::size_t N = 64>
-consteval std::size_t member_count() {
-    if constexpr (takes<T>(std::make_index_sequence<N>())) {
-        return N;
-    } else {
-        return member_count<T, N - 1>();
-    }
-}
-static_assert(member_count<config>() == all_settings.size(), "a member of config that has no line above, or the other way round");
+static_assert(wire::member_count<config> == all_settings.size(), "a member of config that has no line above, or the other way round");
 static_assert(2 * 2'000'000 < row_index::rows_max, "members_max and tombstones_max together");
 
 inline std::string in_largest_unit(const setting& s, std::uint64_t value) {

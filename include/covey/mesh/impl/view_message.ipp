@@ -54,10 +54,7 @@ inline member read_seen(byte_reader& in) {
 }  // namespace detail
 
 COVEY_INLINE bool is_view_message(bytes_view bytes) noexcept {
-    std::uint16_t magic = 0;
-    if (bytes.size() < 4) return false;
-    std::memcpy(&magic, bytes.data(), sizeof magic);
-    return magic == detail::view_message_magic;
+    return bytes.size() >= 4 && byte_reader(bytes).number<std::uint16_t>() == detail::view_message_magic;
 }
 
 COVEY_INLINE bool is_view_request(bytes_view bytes) noexcept {

@@ -10,10 +10,8 @@ COVEY_INLINE void view_service::on_message(net::link& from, bytes_view bytes) {
     if (!mesh::is_view_request(bytes)) return m_questions.answer(from.peer(), mesh::decode_view_reply(bytes));
     const mesh::view_request request = mesh::decode_view_request(bytes);
     const std::shared_ptr<const mesh::view> now = m_now();
-    wire::frame_header h;
-    h.kind = wire::frame_kind::mesh;
     try {
-        from.send(h, [&](byte_buffer& out) { mesh::encode_reply(out, request, *now); });
+        from.send({.kind = wire::frame_kind::mesh}, [&](byte_buffer& out) { mesh::encode_reply(out, request, *now); });
     } catch (const error&) {
         // The link is going down or full; who asked asks again.
     }

@@ -51,10 +51,7 @@ struct tunnel_message {
 };
 
 inline bool is_tunnel_message(bytes_view bytes) noexcept {
-    std::uint16_t magic = 0;
-    if (bytes.size() <= sizeof magic) return false;
-    std::memcpy(&magic, bytes.data(), sizeof magic);
-    return magic == tunnel_message::magic;
+    return bytes.size() > sizeof tunnel_message::magic && byte_reader(bytes).number<std::uint16_t>() == tunnel_message::magic;
 }
 
 /// Returns true for the messages whose number grows with the bytes that a tunnel carries.

@@ -20,26 +20,16 @@ namespace covey::detail {
 using near_acceptor = asio_acceptor<asio::local::stream_protocol>;
 using near_socket = near_acceptor::socket;
 
-/// The place in the pool, until a stream has it.
-class reserved_memory {
-public:
-    explicit reserved_memory(pool& on) noexcept : m_place(on.reserve_memory()) {}
-    reserved_memory(reserved_memory&& other) noexcept : m_place(std::exchange(other.m_place, nullptr)) {}
-    reserved_memory& operator=(reserved_memory&&) = delete;
-    ~reserved_memory() {
-        if (m_place != nullptr) pool::free_memory(*m_place);
-    }
-    explicit operator bool() const noexcept { return m_place != nullptr; }
-    memory_watch& release() noexcept { return *std::exchange(m_place, nullptr); }
-
-private:
-    memory_watch* m_place;
+struct memory_release {
+    void operator()(memory_watch* place) const noexcept { pool::free_memory(*place); }
 };
+/// The place in the pool, until a stream has it.
+using reserved_memory = std::unique_ptr<memory_watch, memory_release>;
 
 inline std::unique_ptr<stream_socket> make_memory_stream(pool& on, reserved_memory place, shared_rings rings, near_socket bell,
                                                          const endpoint& local, const endpoint& remote) {
     const std::int32_t process = process_behind(bell.native_handle());
-    auto stream = std::make_shared<memory_stream>(on, place.release(), std::move(rings), std::move(bell), local, remote);
+    auto stream = std::make_shared<memory_stream>(on, *place.release(), std::move(rings), std::move(bell), local, remote);
     return std::make_unique<held_stream<memory_stream>>(std::move(stream), process);
 }
 
@@ -65,7 +55,7 @@ inline std::unique_ptr<stream_socket> accept_near(pool& on, near_socket socket, 
     }
     near_greeting greeting;
     if (shortest == stream_way::memory) {
-        reserved_memory place(on);
+        reserved_memory place(on.reserve_memory());
         descriptor memory;
         shared_rings rings = place ? shared_rings::make(memory) : shared_rings();
         if (rings) {
@@ -124,7 +114,7 @@ private:
             ++m_counts->other_user;
             return false;
         }
-        if (shortest == stream_way::memory) m_place.emplace(m_pool);
+        if (shortest == stream_way::memory) m_place.reset(m_pool.reserve_memory());
         std::error_code why;
         static_cast<void>(m_socket.assign(asio::local::stream_protocol(), fd.get(), why));
         if (why) return false;
@@ -195,11 +185,11 @@ private:
             ++m_counts->over_local_socket;
             return make_local_stream(m_pool, std::move(m_socket), without_port(m_to), m_to);
         }
-        if (!memory || greeting.ring_bytes != shared_rings::ring_bytes || !m_place || !*m_place) return nullptr;
+        if (!memory || greeting.ring_bytes != shared_rings::ring_bytes || !m_place) return nullptr;
         shared_rings rings = shared_rings::map(memory);
         if (!rings) return nullptr;
         ++m_counts->over_memory;
-        return make_memory_stream(m_pool, std::move(*m_place), std::move(rings), std::move(m_socket), without_port(m_to), m_to);
+        return make_memory_stream(m_pool, std::move(m_place), std::move(rings), std::move(m_socket), without_port(m_to), m_to);
     }
 
     void ask_network() {
@@ -211,7 +201,7 @@ private:
     const endpoint m_to;
     const time_point m_until;
     const std::shared_ptr<near_counts> m_counts;
-    std::optional<reserved_memory> m_place;
+    reserved_memory m_place;
     std::mutex m_mutex;
     bool m_decided = false;
     bool m_has_expired = false;

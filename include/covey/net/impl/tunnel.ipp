@@ -9,10 +9,8 @@
 namespace covey::net::detail {
 
 COVEY_INLINE bool send_tunnel_message(link& over, const tunnel_message& message) noexcept {
-    wire::frame_header header;
-    header.kind = wire::frame_kind::mesh;
     try {
-        over.send(header, [&message](byte_buffer& out) { message.write(out); });
+        over.send({.kind = wire::frame_kind::mesh}, [&message](byte_buffer& out) { message.write(out); });
         return true;
     } catch (const std::exception&) {
         return false;
