@@ -3,6 +3,7 @@
 
 #include <python/native/pool.hpp>
 
+#include <covey/core/detail/at_exit.hpp>
 #include <covey/task/stream.hpp>
 
 namespace pycovey {
@@ -33,17 +34,6 @@ std::uint64_t new_target() noexcept;
 /// Returns the order for a later step of what `first` has made.
 order step_of(action what, const order& first);
 
-/// Calls a function when it is destroyed, as when a coroutine is cancelled.
-template <class Function>
-class at_exit {
-public:
-    explicit at_exit(Function function) : m_function(std::move(function)) {}
-    at_exit(const at_exit&) = delete;
-    at_exit& operator=(const at_exit&) = delete;
-    ~at_exit() { m_function(); }
-
-private:
-    Function m_function;
-};
+using covey::detail::at_exit;
 
 }  // namespace pycovey

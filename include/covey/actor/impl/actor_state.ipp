@@ -8,6 +8,7 @@
 #include <covey/call/detail/records.hpp>
 #include <covey/call/detail/refusal.hpp>
 #include <covey/call/remote.hpp>
+#include <covey/core/detail/at_exit.hpp>
 #include <covey/core/detail/concat.hpp>
 #include <covey/core/simulated_system.hpp>
 #include <covey/object/detail/objects.hpp>
@@ -298,18 +299,8 @@ COVEY_INLINE bool actor_state::is_waited_for_by(const actor_turn* innermost) con
 
 COVEY_INLINE task<bool> actor_state::wait(std::shared_ptr<actor_place> place, bool is_call, const char* method,
                                           const task_context* caller) {
-    struct giving_up {
-        ~giving_up() {
-            if (has_turn) {
-                of.give_room_back(place);
-            } else {
-                of.give_up(place);
-            }
-        }
-        actor_state& of;
-        actor_place& place;
-        bool has_turn;
-    } guard{*this, *place, false};
+    bool has_turn = false;
+    const at_exit end_of_wait([&] { has_turn ? give_room_back(*place) : give_up(*place); });
     if (is_call && refuses() && !has_name() && !place->has_room) throw_full();
     const task_context& context = co_await get_context();
     // It may end without what it has called, so it gets a moment for that.
@@ -318,8 +309,8 @@ COVEY_INLINE task<bool> actor_state::wait(std::shared_ptr<actor_place> place, bo
         constexpr duration patience = std::chrono::seconds(1);
         duration limit = patience;
         if (context.deadline != never) limit = std::min(limit, (context.deadline - context.scheduler->now()) / 2);
-        guard.has_turn = co_await ends_within(as_task(place->wait()), limit);
-        if (guard.has_turn) co_return true;
+        has_turn = co_await ends_within(as_task(place->wait()), limit);
+        if (has_turn) co_return true;
         if (!is_waited_for_by(context.turn)) continue;
         std::string chain = name_in_turn(*this, method);
         for (const turn_mark& m : marks_of(context.turn)) {
@@ -340,7 +331,7 @@ COVEY_INLINE task<bool> actor_state::wait(std::shared_ptr<actor_place> place, bo
         if (is_call && is_reentrant()) co_return false;
         throw refusal(errc::deadlock_suspected, listed.cycle(), m_home->self());
     }
-    guard.has_turn = true;
+    has_turn = true;
     co_return true;
 }
 

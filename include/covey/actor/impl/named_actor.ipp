@@ -6,6 +6,7 @@
 #include <covey/actor/impl/record_limit.hpp>
 #include <covey/call/detail/refusal.hpp>
 #include <covey/call/remote.hpp>
+#include <covey/core/detail/at_exit.hpp>
 #include <covey/core/detail/concat.hpp>
 #include <covey/task/schedule.hpp>
 #include <covey/util/assert.hpp>
@@ -455,13 +456,11 @@ COVEY_INLINE task<method_outcome> named_actor::deliver(peer_id caller, delivery_
     bool runs = false;
     bool has_own_turn = true;
     std::uint64_t generation = 0;
-    std::uint64_t seen = 0;  // the changes that the reply depends on
-    struct permit {          // of an actor that refuses
-        ~permit() {
-            if (from != nullptr) from->release();
-        }
-        semaphore* from = nullptr;
-    } room;
+    std::uint64_t seen = 0;     // the changes that the reply depends on
+    semaphore* room = nullptr;  // of an actor that refuses, while this call has a permit
+    const at_exit release([&room] {
+        if (room != nullptr) room->release();
+    });
     time_point next_inquiry = never;  // checked at least whenever set_keepers runs
     while (!runs) {
         std::shared_ptr<event> change;
@@ -473,10 +472,10 @@ COVEY_INLINE task<method_outcome> named_actor::deliver(peer_id caller, delivery_
             if (m_instance != nullptr && type != nullptr && m_instance->type() != *type)
                 throw refusal(errc::bad_message, concat({"the handle's type does not match the actor ", m_instance->name()}),
                               m_record->held.holder);
-            if (m_instance != nullptr && m_instance->refuses() && room.from == nullptr) {
+            if (m_instance != nullptr && m_instance->refuses() && room == nullptr) {
                 // Before it has a place in the order of calls: it may come again.
                 if (!m_instance->room().try_acquire()) m_instance->throw_full();
-                room.from = &m_instance->room();
+                room = &m_instance->room();
             }
             using verdict = deliveries::verdict;
             // With replicas, the copy at the main peer brings the confirmation, and a method that runs in vain changes no state.
@@ -509,7 +508,7 @@ COVEY_INLINE task<method_outcome> named_actor::deliver(peer_id caller, delivery_
         }
         if (abandoned_read != nullptr) abandoned_read->request_stop();
         // An early call must not fill the mailbox for the call that it waits for.
-        if (is_out_of_order && room.from != nullptr) std::exchange(room.from, nullptr)->release();
+        if (is_out_of_order && room != nullptr) std::exchange(room, nullptr)->release();
         if (is_out_of_order && next_inquiry == never) next_inquiry = after(around.scheduler->now(), std::chrono::milliseconds(500));
         if (is_out_of_order && next_inquiry <= around.scheduler->now()) {
             const std::string name = record()->name;

@@ -9,6 +9,7 @@
 #include <covey/call/detail/pending_join.hpp>
 #include <covey/call/detail/records.hpp>
 #include <covey/call/remote.hpp>
+#include <covey/core/detail/at_exit.hpp>
 #include <covey/core/detail/concat.hpp>
 #include <covey/object/detail/arrival.hpp>
 #include <covey/object/detail/objects.hpp>
@@ -69,14 +70,10 @@ COVEY_INLINE task<void> names::hold(std::shared_ptr<names> self, std::string nam
     if (plan.restarts != 0) co_await replicate_local_objects(plan.objects, std::max<std::size_t>(plan.replicas, 1));
     // A tenure names only the peer, so keepers cannot tell two of its claims apart.
     co_await start_acquiring(self, name);
-    struct acquiring {
-        ~acquiring() {
-            const std::lock_guard lock(all.m_mutex);
-            all.m_acquiring.erase(key);
-        }
-        names& all;
-        const std::string& key;
-    } const guard{*self, name};
+    const at_exit end_acquiring([&] {
+        const std::lock_guard lock(self->m_mutex);
+        self->m_acquiring.erase(name);
+    });
     name_record about;
     about.held = {1, self->m_here};
     if (plan.has_given_name) about.held = co_await claim_new(self, name);

@@ -68,9 +68,6 @@ public:
     /// With the channel's mutex held, and `let_go` afterwards.
     void hold() noexcept { m_holders.fetch_add(1, std::memory_order_relaxed); }
     void let_go() noexcept;
-    struct let_go_of {
-        void operator()(incoming_stream* s) const noexcept { s->let_go(); }
-    };
     detail::item_queue& items() noexcept { return m_items; }
 
 protected:

@@ -1,6 +1,7 @@
 #pragma once
 
 #include <covey/call/detail/byte_window.hpp>
+#include <covey/core/detail/at_exit.hpp>
 #include <covey/mesh/view.hpp>
 #include <covey/sched/machine.hpp>
 
@@ -70,17 +71,13 @@ COVEY_INLINE bool byte_window::has_small_values() noexcept {
     return m_estimate != 0 && m_estimate <= small_bytes;
 }
 
-struct end_of_wait {
-    void operator()(std::atomic<std::size_t>* waiting) const noexcept { waiting->fetch_sub(1); }
-};
-
 COVEY_INLINE task<void> byte_window::wait_for_room(claim* one) {
     if (one->m_order != nullptr && !one->m_order->admits(one->m_index)) {
         leave(*one);  // the result that is needed next may need this room
         co_await one->m_order->wait(one->m_index);
     }
     m_waiting.fetch_add(1);
-    const std::unique_ptr<std::atomic<std::size_t>, end_of_wait> counted(&m_waiting);
+    const at_exit uncount([this] { m_waiting.fetch_sub(1); });
     const async_mutex::guard is_first = co_await m_first_waiter.lock();
     {
         const std::size_t threads = m_calls.threads_in_reach();

@@ -4,6 +4,7 @@
 #include <covey/call/detail/records.hpp>
 #include <covey/call/detail/refusal.hpp>
 #include <covey/call/remote.hpp>
+#include <covey/core/detail/at_exit.hpp>
 #include <covey/core/detail/concat.hpp>
 #include <covey/task/event.hpp>
 #include <covey/task/schedule.hpp>
@@ -158,10 +159,6 @@ private:
     bool m_has_ended = false;
 };
 
-struct stop_served_range {
-    void operator()(served_range* range) const noexcept { range->stop(); }
-};
-
 // NOLINTNEXTLINE(cppcoreguidelines-avoid-reference-coroutine-parameters): the served call owns its context
 inline stream<std::vector<range_outcome>> serve_range(context& ctx, range_order order) {
     const task_context& here = co_await get_context();
@@ -176,7 +173,7 @@ inline stream<std::vector<range_outcome>> serve_range(context& ctx, range_order 
 
     order.rank = std::min(order.rank, priority::low);
     const auto range = std::make_shared<served_range>(calls, *function, *decoder);
-    const std::unique_ptr<served_range, stop_served_range> stop_at_end(range.get());
+    const at_exit stop_at_end([&range] { range->stop(); });
     range->start(std::move(order), here);
     for (bool is_last = false; !is_last;) {
         co_await range->due().wait();

@@ -3,6 +3,7 @@
 
 #include <covey/call/detail/service_state.hpp>
 #include <covey/call/service.hpp>
+#include <covey/core/detail/at_exit.hpp>
 #include <covey/core/detail/concat.hpp>
 #include <covey/task/schedule.hpp>
 #include <covey/task/stop.hpp>
@@ -94,14 +95,9 @@ COVEY_INLINE task<std::shared_ptr<call_channel>> call_service::connect(peer_id p
     std::shared_ptr<call_channel> channel = find(peer, function);
     if (channel != nullptr) co_return channel;
     // Who chooses meanwhile is to see that this call goes there.
-    struct mark {
-        explicit mark(std::shared_ptr<std::atomic<int>> load) noexcept : m_load(std::move(load)) { m_load->fetch_add(1); }
-        mark(const mark&) = delete;
-        mark& operator=(const mark&) = delete;
-        ~mark() { m_load->fetch_sub(1); }
-        const std::shared_ptr<std::atomic<int>> m_load;
-    };
-    const mark counted(load_of(peer));
+    const std::shared_ptr<std::atomic<int>> load = load_of(peer);
+    load->fetch_add(1);
+    const detail::at_exit uncount([&load] { load->fetch_sub(1); });
     // Others may name a peer before the news of it is here.
     const time_point news_by = std::min(deadline, news_of(peer));
     constexpr util::backoff pauses{std::chrono::milliseconds(1), std::chrono::milliseconds(50)};

@@ -4,6 +4,7 @@
 #include <covey/call/detail/records.hpp>
 #include <covey/call/service.hpp>
 #include <covey/call/service_host.hpp>
+#include <covey/core/detail/at_exit.hpp>
 #include <covey/core/detail/concat.hpp>
 #include <covey/core/detail/yield.hpp>
 #include <covey/task/timeout.hpp>
@@ -139,7 +140,8 @@ COVEY_INLINE service_host::entry& service_host::find_or_add(std::size_t index, c
 namespace detail {
 
 inline task<void> log_failure(environment* env, std::shared_ptr<background_count> count, task<void> work) {
-    const background_count::entry counted(std::move(count));
+    count->begin();
+    const at_exit uncount([&count] { count->end(); });
     try {
         co_await std::move(work);
     } catch (const stopped&) {

@@ -3,6 +3,7 @@
 #include <covey/call/detail/call_scheduler.hpp>
 #include <covey/call/detail/refusal.hpp>
 #include <covey/call/detail/shared_arguments.hpp>
+#include <covey/core/detail/at_exit.hpp>
 #include <covey/core/detail/concat.hpp>
 #include <covey/task/async_mutex.hpp>
 #include <covey/task/semaphore.hpp>
@@ -80,9 +81,6 @@ private:
         async_mutex fetching;           // at a reader, as the next one
         bool was_used = true;
     };
-    struct end_of_transfer {
-        void operator()(semaphore* transfers) const { transfers->release(); }
-    };
     using entry_map = std::map<peer_and_id, std::shared_ptr<entry>>;
 
     // The control functions.
@@ -122,7 +120,7 @@ inline task<void> shared_argument_table::send_values(context& ctx, std::uint64_t
     shared_argument_table& table = of(co_await get_context());
     const std::shared_ptr<const shared_values> values = table.add_reader(ctx.caller(), id);
     co_await table.m_transfers.acquire();
-    const std::unique_ptr<semaphore, end_of_transfer> permit(&table.m_transfers);
+    const at_exit release([&table] { table.m_transfers.release(); });
     try {
         co_await values->send_to(ctx.caller());
     } catch (const error& e) {

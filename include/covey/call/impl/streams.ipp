@@ -4,6 +4,7 @@
 #include <covey/call/detail/channel.hpp>
 #include <covey/call/detail/incoming_stream.hpp>
 #include <covey/call/detail/served.hpp>
+#include <covey/core/detail/at_exit.hpp>
 #include <covey/core/detail/concat.hpp>
 #include <covey/net/detail/path.hpp>
 #include <covey/wire/codec.hpp>
@@ -122,7 +123,7 @@ COVEY_INLINE void call_channel::on_item(const wire::frame_header& h, bytes_view 
         call->m_bytes_in += wire::frame_header::bytes + body.size();
         reader->hold();
     }
-    const std::unique_ptr<incoming_stream, incoming_stream::let_go_of> held(reader);
+    const detail::at_exit let_go([reader] { reader->let_go(); });
     detail::woken_list woken;
     const taken how = reader->items().push(h, body, detail::path_of(m_link), woken);
     woken.wake();

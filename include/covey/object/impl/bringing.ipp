@@ -3,6 +3,7 @@
 
 #include <covey/call/detail/exception_table.hpp>
 #include <covey/call/remote.hpp>
+#include <covey/core/detail/at_exit.hpp>
 #include <covey/core/detail/concat.hpp>
 #include <covey/net/detail/path.hpp>
 #include <covey/object/detail/landing.hpp>
@@ -304,13 +305,9 @@ private:
             {
                 const std::shared_ptr<landing> place = landing::open(m_calls.env().random(), room.data, where.bytes, room.keeper);
                 // A link may write there still when its call has ended: then this memory is given up.
-                struct look_back {
-                    ~look_back() {
-                        if (place.use_count() > 1) to.give_up();
-                    }
-                    const std::shared_ptr<landing>& place;
-                    part_taker& to;
-                } const guard{place, to};
+                const at_exit look_back([&] {
+                    if (place.use_count() > 1) to.give_up();
+                });
                 const landed part = co_await remote(on(source), control_fn<read_object>(), m_what.id(), std::uint64_t{i}, place->number());
                 if (part.size() != where.bytes) throw m_what.lost("a replica has no copy");
             }
