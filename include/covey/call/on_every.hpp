@@ -117,10 +117,9 @@ auto start_fan_out(tolerance errors, call_options options, std::optional<std::ve
     static_assert(wire::copyable<values>, "covey: an argument that cannot be copied goes to one peer: use remote()");
     if constexpr (signature::may_slice) signature::template refuse_sliced<is_generic_lambda<F>>(args...);
     request_ptr what = request_of(options);
-    options.any_of = {};  // what these show may be gone when the calls begin
-    options.resources = options.where = {};
-    return fan_out<Way<signature>, typename target::kept, values>(errors, options, std::move(what), std::move(peers), target::entry(f),
-                                                                  target::keep(f), values_at_call<values>(std::forward<Args>(args)...));
+    return fan_out<Way<signature>, typename target::kept, values>(errors, without_lists(options), std::move(what), std::move(peers),
+                                                                  target::entry(f), target::keep(f),
+                                                                  values_at_call<values>(std::forward<Args>(args)...));
 }
 
 }  // namespace detail

@@ -3,6 +3,7 @@
 
 #include <covey/actor/detail/actor_home.hpp>
 #include <covey/actor/detail/actor_waits.hpp>
+#include <covey/call/detail/call_parts.hpp>
 #include <covey/call/service.hpp>
 #include <covey/core/detail/spin_lock.hpp>
 #include <covey/task/event.hpp>
@@ -87,17 +88,6 @@ private:
     mutable std::unordered_map<peer_id, std::uint32_t> m_losses;  // the most that each sender has spoken of
     std::unordered_map<const actor_state*, std::shared_ptr<event>> m_watched;
 };
-
-/// Returns false if the work was stopped because it took longer than that.
-inline task<bool> ends_within(task<void> work, duration limit) {
-    try {
-        co_await timeout(std::move(work), limit);
-    } catch (const error& e) {
-        if (e.code() != errc::timed_out) throw;
-        co_return false;
-    }
-    co_return true;
-}
 
 /// An actor's home is always one of these.
 inline actors& all_at(actor_home& home) noexcept { return static_cast<actors&>(home); }

@@ -397,14 +397,9 @@ COVEY_INLINE task<lease> lease_claim::hold(std::string name, std::vector<peer_id
     lease wanted(claim);  // gives back what it has got when this fails or is stopped
     if (options.deadline == duration::zero()) {
         co_await take(claim);
-    } else {
-        try {
-            co_await timeout(take(claim), options.deadline);
-        } catch (const error& e) {
-            if (e.code() != errc::timed_out) throw;
-            throw error(errc::timed_out, concat({"cannot acquire the lease \"", name, "\" within the deadline: ", claim->hindrance()}),
-                        claim->held_by());
-        }
+    } else if (!co_await ends_within(take(claim), options.deadline)) {
+        throw error(errc::timed_out, concat({"cannot acquire the lease \"", name, "\" within the deadline: ", claim->hindrance()}),
+                    claim->held_by());
     }
     wanted.m_token = claim->token();
     claim->check_hosts(calls);

@@ -52,6 +52,9 @@ void encode_call(byte_buffer& out, const function_entry& entry, const F& f, cons
     std::apply(encode, travelling_of(arguments));
 }
 
+/// Returns false if the work was stopped because it took longer than that.
+task<bool> ends_within(task<void> work, duration limit);
+
 /// The demangled type of the exception being handled; empty: there is no memory for it.
 std::string current_exception_type() noexcept;
 /// What it says, as long as it is being handled.

@@ -186,10 +186,7 @@ public:
 private:
     enum class stage : unsigned char { decoding, running, answering };
 
-    struct stop_forwarder {
-        stop_source* to;
-        void operator()() const noexcept { to->request_stop(); }
-    };
+    using stop_forwarder = detail::stop_forwarder<stop_source>;
 
     /// Makes the call stop with this peer instead of its link. Returns false if too many calls do that already.
     bool detach() noexcept;

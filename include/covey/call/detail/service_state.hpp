@@ -27,16 +27,6 @@ struct call_service::state {
     state(net::link_table& all, std::uint32_t credit, view_source members)
         : links(all), credit_given(credit), view(std::move(members)), told_here(credit != 0 ? credit : 1) {}
 
-    /// With the mutex held; oldest first.
-    template <class Which>
-    std::vector<std::shared_ptr<call_channel>> select(Which which) const {
-        std::vector<std::shared_ptr<call_channel>> some;
-        for (const std::shared_ptr<call_channel>& each : channels) {
-            if (which(each->link())) some.push_back(each);
-        }
-        return some;
-    }
-
     /// With the mutex held, after a link has been added or removed.
     void update_max_round_trip(const net::link& changed) noexcept {
         if (changed.round_trip() == duration::zero() || changed.round_trip() < max_round_trip.load(std::memory_order_relaxed)) return;

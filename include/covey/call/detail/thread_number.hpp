@@ -16,25 +16,22 @@ inline constexpr unsigned thread_numbers = 64;
 class thread_number_holder {
 public:
     thread_number_holder() noexcept {
-        std::uint64_t used = taken().load(std::memory_order_relaxed);
+        std::uint64_t used = taken.load(std::memory_order_relaxed);
         do {
             m_number = static_cast<unsigned>(std::countr_one(used));
-        } while (m_number != thread_numbers && !taken().compare_exchange_weak(used, used | (std::uint64_t{1} << m_number),
-                                                                              std::memory_order_acquire, std::memory_order_relaxed));
+        } while (m_number != thread_numbers && !taken.compare_exchange_weak(used, used | (std::uint64_t{1} << m_number),
+                                                                            std::memory_order_acquire, std::memory_order_relaxed));
     }
     thread_number_holder(const thread_number_holder&) = delete;
     thread_number_holder& operator=(const thread_number_holder&) = delete;
     ~thread_number_holder() {
         // Whoever has the number next sees what this thread wrote as its owner.
-        if (m_number != thread_numbers) taken().fetch_and(~(std::uint64_t{1} << m_number), std::memory_order_release);
+        if (m_number != thread_numbers) taken.fetch_and(~(std::uint64_t{1} << m_number), std::memory_order_release);
     }
     unsigned number() const noexcept { return m_number; }
 
 private:
-    static std::atomic<std::uint64_t>& taken() noexcept {
-        static std::atomic<std::uint64_t> numbers{0};
-        return numbers;
-    }
+    static inline constinit std::atomic<std::uint64_t> taken{0};
     unsigned m_number;
 };
 

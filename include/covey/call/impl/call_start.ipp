@@ -1,5 +1,6 @@
 #pragma once
 
+#include <covey/call/detail/call_parts.hpp>
 #include <covey/call/detail/call_scheduler.hpp>
 #include <covey/call/detail/call_start.hpp>
 #include <covey/call/detail/effects.hpp>
@@ -41,7 +42,6 @@ COVEY_INLINE single_start::single_start(const task_context& context, const call_
 }
 
 // NOLINTBEGIN(cppcoreguidelines-avoid-reference-coroutine-parameters): the awaiting frame owns these arguments
-inline task<void> wait_in_line(resource_place& place) { co_await place.wait(); }
 
 COVEY_INLINE task<std::shared_ptr<resource_place>> place_here(call_service& service, const function_entry& entry, const call_terms& terms) {
     resource_ledger& ledger = service.records().resources;
@@ -63,12 +63,7 @@ COVEY_INLINE task<std::shared_ptr<resource_place>> place_here(call_service& serv
         co_await place->wait();
         co_return place;
     }
-    try {
-        co_await timeout(wait_in_line(*place), terms.deadline - service.env().now());
-        co_return place;
-    } catch (const error& e) {
-        if (e.code() != errc::timed_out) throw;
-    }
+    if (co_await ends_within(as_task(place->wait()), terms.deadline - service.env().now())) co_return place;
     throw error(errc::timed_out,
                 concat({entry.readable_name(), " needs ", terms.needs->text(),
                         ", which did not become free within the deadline: ", ledger.shortage(*terms.needs)}),

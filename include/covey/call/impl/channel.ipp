@@ -172,10 +172,7 @@ COVEY_INLINE void call_channel::take_back(outgoing_call& call) noexcept {
 }
 
 COVEY_INLINE void call_channel::send_cancel(std::uint32_t index, std::uint32_t generation) noexcept {
-    wire::frame_header h;
-    h.kind = wire::frame_kind::cancel;
-    h.slot = index;
-    h.generation = generation;
+    const wire::frame_header h{.kind = wire::frame_kind::cancel, .slot = index, .generation = generation};
     try {
         m_link.send(h, bytes_view{});
     } catch (const std::exception&) {
@@ -235,10 +232,7 @@ COVEY_INLINE void call_channel::pump() noexcept {
 }
 
 COVEY_INLINE bool call_channel::send(outgoing_call& call, std::uint32_t index, std::uint32_t generation) {
-    wire::frame_header h;
-    h.kind = wire::frame_kind::call;
-    h.slot = index;
-    h.generation = generation;
+    wire::frame_header h{.kind = wire::frame_kind::call, .slot = index, .generation = generation};
     if (call.m_sent_deadline != never) {
         // At least 1: 0 means none.
         const auto left = std::chrono::duration_cast<std::chrono::microseconds>(call.m_sent_deadline - m_env.now()).count();

@@ -234,10 +234,7 @@ COVEY_INLINE void call_channel::append_failure(byte_buffer& out, failure_kind ki
 
 COVEY_INLINE std::size_t call_channel::send_failure(std::uint32_t index, std::uint32_t generation, failure_kind kind, errc code,
                                                     std::string_view type, std::string_view text) noexcept {
-    wire::frame_header h;
-    h.kind = wire::frame_kind::failure;
-    h.slot = index;
-    h.generation = generation;
+    const wire::frame_header h{.kind = wire::frame_kind::failure, .slot = index, .generation = generation};
     try {
         byte_buffer body;
         append_failure(body, kind, code, type, text, m_link.remote().body_bytes_max);
@@ -249,11 +246,7 @@ COVEY_INLINE std::size_t call_channel::send_failure(std::uint32_t index, std::ui
 }
 
 COVEY_INLINE std::size_t call_channel::acknowledge(std::uint32_t index, std::uint32_t generation) noexcept {
-    wire::frame_header h;
-    h.kind = wire::frame_kind::reply;
-    h.slot = index;
-    h.generation = generation;
-    return send_answer(h, {});
+    return send_answer({.kind = wire::frame_kind::reply, .slot = index, .generation = generation}, {});
 }
 
 COVEY_INLINE std::size_t call_channel::send_answer(const wire::frame_header& h, bytes_view body) noexcept {

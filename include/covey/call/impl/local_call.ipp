@@ -149,7 +149,6 @@ struct detached_run {
         self->terms.taken.reset();
         self->ended.set();
     }
-    task<void> wait() { co_await ended.wait(); }
 };
 
 COVEY_INLINE task<owning_ptr<function_run>> run_here_until_deadline(call_service& service, const function_entry& entry,
@@ -170,7 +169,7 @@ COVEY_INLINE task<owning_ptr<function_run>> run_here_until_deadline(call_service
     const awaited_source::awaiting awaiting(shared->stop, caller);
     task_context unstoppable = co_await get_context();
     unstoppable.stop = {};
-    task<void> waiting = timeout(shared->wait(), terms.deadline - service.env().now());
+    task<void> waiting = timeout(as_task(shared->ended.wait()), terms.deadline - service.env().now());
     service.run_detached(detached_run::execute(shared, service, entry, offered), inner);
     try {
         co_await with_context(waiting, unstoppable);

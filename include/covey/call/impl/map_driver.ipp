@@ -241,14 +241,9 @@ public:
     }
 
 private:
-    task<void> wait_for_end() { co_await m_is_exhausted.wait(); }
     /// Returns false if the inputs have run out.
     task<bool> wait_a_moment() {
-        try {
-            co_await timeout(wait_for_end(), map_check_interval);
-        } catch (const error& e) {
-            if (e.code() != errc::timed_out) throw;
-        }
+        co_await ends_within(as_task(m_is_exhausted.wait()), map_check_interval);
         co_return !m_is_exhausted.is_set();
     }
 

@@ -15,19 +15,16 @@
 
 namespace covey::detail {
 
-inline std::atomic<const call_decoder*>& last_call_decoder() noexcept {
-    static std::atomic<const call_decoder*> last{nullptr};
-    return last;
-}
+inline constinit std::atomic<const call_decoder*> last_call_decoder{nullptr};
 
 COVEY_INLINE call_decoder::call_decoder(const char* type_name, function how) noexcept
-    : key(fnv1a(std::string_view(type_name))), decode(how), next(last_call_decoder().load()) {
-    while (!last_call_decoder().compare_exchange_weak(next, this)) {}
+    : key(fnv1a(std::string_view(type_name))), decode(how), next(last_call_decoder.load()) {
+    while (!last_call_decoder.compare_exchange_weak(next, this)) {}
 }
 
 COVEY_INLINE const call_decoder* call_decoder::find(std::uint64_t key) noexcept {
     const call_decoder* found = nullptr;
-    for (const call_decoder* each = last_call_decoder().load(); each != nullptr; each = each->next) {
+    for (const call_decoder* each = last_call_decoder.load(); each != nullptr; each = each->next) {
         if (each->key == key && std::exchange(found, each) != nullptr) return nullptr;
     }
     return found;

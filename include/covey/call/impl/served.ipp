@@ -246,10 +246,7 @@ COVEY_INLINE bool served_call::wait_sent(net::lent_parts& parts, std::coroutine_
 }
 
 COVEY_INLINE void served_call::reply(const detail::function_run* run, net::lent_parts* parts) {
-    wire::frame_header h;
-    h.kind = wire::frame_kind::reply;
-    h.slot = m_slot;
-    h.generation = m_generation;
+    wire::frame_header h{.kind = wire::frame_kind::reply, .slot = m_slot, .generation = m_generation};
     // But the end of a stream comes after its items.
     if (m_priority == priority::high && m_credit == nullptr) h.flags = wire::urgent;
     // The slot is given back first: the caller may use it again as soon as it reads the reply.
@@ -272,20 +269,14 @@ COVEY_INLINE void served_call::reply(const detail::function_run* run, net::lent_
 
 COVEY_INLINE void served_call::reply_lazily() {
     if (m_is_told || m_once != nullptr) return reply(nullptr);
-    wire::frame_header h;
-    h.kind = wire::frame_kind::reply;
-    h.slot = m_slot;
-    h.generation = m_generation;
+    const wire::frame_header h{.kind = wire::frame_kind::reply, .slot = m_slot, .generation = m_generation};
     leave();
     m_channel->link().send_lazily(h);
     m_bytes_out += wire::frame_header::bytes;
 }
 
 COVEY_INLINE void served_call::item(function_ref<void(byte_buffer&)> encode) {
-    wire::frame_header h;
-    h.kind = wire::frame_kind::item;
-    h.slot = m_slot;
-    h.generation = m_generation;
+    const wire::frame_header h{.kind = wire::frame_kind::item, .slot = m_slot, .generation = m_generation};
     m_stage = stage::answering;
     std::size_t bytes = 0;
     m_channel->link().send(h, [&](byte_buffer& out) {
@@ -299,10 +290,7 @@ COVEY_INLINE void served_call::item(function_ref<void(byte_buffer&)> encode) {
 }
 
 COVEY_INLINE void served_call::take_parts(std::shared_ptr<detail::incoming_parts> parts) {
-    wire::frame_header h;
-    h.flags = wire::of_argument;
-    h.slot = m_slot;
-    h.generation = m_generation;
+    const wire::frame_header h{.flags = wire::of_argument, .slot = m_slot, .generation = m_generation};
     m_channel->find_incoming(h)->parts = std::move(parts);
     m_arguments = {};
 }
@@ -358,10 +346,7 @@ COVEY_INLINE task<void> served_call::reply_again() {
     if (!m_once->is_kept)
         throw error(errc::message_too_large, "the at-most-once call ran, but its result was too large to keep for a retry" +
                                                  detail::process_limits::once_reply_bytes_max.hint());
-    wire::frame_header h;
-    h.kind = m_once->kind;
-    h.slot = m_slot;
-    h.generation = m_generation;
+    const wire::frame_header h{.kind = m_once->kind, .slot = m_slot, .generation = m_generation};
     leave();
     m_bytes_out = wire::frame_header::bytes + m_once->body.size();
     m_how = h.kind == wire::frame_kind::reply ? call_counts::value : call_counts::exception;

@@ -159,12 +159,9 @@ COVEY_INLINE void call_service::on_link_down(const std::shared_ptr<net::link>& l
 
 COVEY_INLINE void call_service::on_peer_lost(peer_id peer, const std::string& text) {
     on_peer_left(peer, text);
-    std::vector<std::shared_ptr<call_channel>> lost;
-    {
-        const std::lock_guard lock(m_state->mutex);
-        lost = m_state->select([peer](const net::link& link) { return link.peer() == peer; });
+    for (const auto& channel : channels()) {
+        if (channel->link().peer() == peer) channel->close(errc::peer_lost, text);
     }
-    for (const auto& channel : lost) channel->close(errc::peer_lost, text);
 }
 
 COVEY_INLINE void call_service::on_peer_left(peer_id peer, const std::string& text) {
@@ -189,7 +186,7 @@ COVEY_INLINE void call_service::close(const std::string& text) {
     {
         const std::lock_guard lock(m_state->mutex);
         m_state->closed.store(true, std::memory_order_release);
-        all = m_state->select([](const net::link&) { return true; });
+        all = m_state->channels;
     }
     for (const auto& channel : all) channel->close(errc::shut_down, text);
     m_state->records->once.close();
@@ -257,7 +254,15 @@ inline detached run_told(std::shared_ptr<call_records> records, task_context, ta
     room.give_back();
 }
 
-inline task<void> acquire(semaphore& from) { co_await from.acquire(); }
+COVEY_INLINE task<bool> ends_within(task<void> work, duration limit) {
+    try {
+        co_await timeout(std::move(work), limit);
+    } catch (const error& e) {
+        if (e.code() != errc::timed_out) throw;
+        co_return false;
+    }
+    co_return true;
+}
 
 }  // namespace detail
 
@@ -265,12 +270,7 @@ COVEY_INLINE task<call_service::told_room> call_service::room_to_tell(const func
     if (is_closed()) throw error(errc::shut_down, "this peer has left the mesh");
     if (deadline == never) {
         co_await m_state->told_here.acquire();
-        co_return told_room(m_state->told_here);
-    }
-    try {
-        co_await timeout(detail::acquire(m_state->told_here), deadline - m_env.now());
-    } catch (const error& e) {
-        if (e.code() != errc::timed_out) throw;
+    } else if (!co_await detail::ends_within(detail::as_task(m_state->told_here.acquire()), deadline - m_env.now())) {
         throw error(errc::timed_out,
                     detail::concat({"tell: no capacity on this peer to run ", function.readable_name(), " within the deadline"}), m_self);
     }
@@ -325,9 +325,7 @@ COVEY_INLINE void call_service::evict_calls(duration min_age) {
         if (root.origin.generation == 0 || !(root.is_stolen || (each.is_on_thread && root.elapsed() >= min_age))) continue;
         const std::shared_ptr<net::link> link = m_state->links.find(root.origin.caller);
         const std::shared_ptr<call_channel> channel = link != nullptr ? call_channel::of(*link) : nullptr;
-        wire::frame_header cancel;
-        cancel.slot = root.origin.slot;
-        cancel.generation = root.origin.generation;
+        const wire::frame_header cancel{.slot = root.origin.slot, .generation = root.origin.generation};
         if (channel != nullptr) channel->on_cancel(cancel);
     }
 }

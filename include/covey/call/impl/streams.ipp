@@ -96,11 +96,7 @@ COVEY_INLINE void incoming_stream::let_go() noexcept {
 // ---- the channel
 
 COVEY_INLINE void call_channel::send_credit(const detail::item_queue::grant& g, std::uint8_t flags) noexcept {
-    wire::frame_header h;
-    h.kind = wire::frame_kind::credit;
-    h.flags = flags;
-    h.slot = g.slot;
-    h.generation = g.generation;
+    const wire::frame_header h{.kind = wire::frame_kind::credit, .flags = flags, .slot = g.slot, .generation = g.generation};
     try {
         m_link.send(h, [&g](byte_buffer& out) { detail::write_credit(out, g.credit); });
     } catch (const std::exception&) {
@@ -257,12 +253,10 @@ COVEY_INLINE task<void> wait_for_room(call_channel& channel) {
 }
 
 COVEY_INLINE wire::frame_header argument_gate::header(unsigned flags) const noexcept {
-    wire::frame_header h;
-    h.kind = wire::frame_kind::item;
-    h.flags = static_cast<std::uint8_t>(flags);
-    h.slot = m_slot.load(std::memory_order_relaxed);
-    h.generation = m_generation.load(std::memory_order_relaxed);
-    return h;
+    return {.kind = wire::frame_kind::item,
+            .flags = static_cast<std::uint8_t>(flags),
+            .slot = m_slot.load(std::memory_order_relaxed),
+            .generation = m_generation.load(std::memory_order_relaxed)};
 }
 
 COVEY_INLINE void argument_gate::send(call_channel& over, function_ref<void(byte_buffer&)> encode) {

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <covey/call/detail/records.hpp>
+#include <covey/call/remote.hpp>
 #include <covey/call/spawn.hpp>
 #include <covey/core/detail/concat.hpp>
 #include <covey/core/detail/process_limits.hpp>
@@ -364,13 +365,12 @@ inline std::uint64_t placement_of(const call_options& how) noexcept {
     return hash;
 }
 
-COVEY_INLINE flow_call::flow_call(const call_options& how) : options(how), request(request_of(how)), rerun_request(rerun_request_of(how)) {
+COVEY_INLINE flow_call::flow_call(const call_options& how)
+    : options(without_lists(how)), request(request_of(how)), rerun_request(rerun_request_of(how)) {
     traits.placement = placement_of(how);
     traits.request = request.get();
     traits.target = how.target;
     traits.has_deadline = how.deadline != duration::zero();
-    options.any_of = {};  // the requests own copies of these
-    options.resources = options.where = {};
 }
 
 COVEY_INLINE void flow_builder::add(const flow_output& input) {
