@@ -35,13 +35,9 @@ namespace covey {
 namespace detail {
 
 template <class R>
-struct unwrap_task {
-    using type = R;
-};
+struct unwrap_task : std::type_identity<R> {};
 template <class T>
-struct unwrap_task<task<T>> {
-    using type = T;
-};
+struct unwrap_task<task<T>> : std::type_identity<T> {};
 
 template <class T>
 inline constexpr bool is_optional = false;
@@ -57,13 +53,9 @@ constexpr std::size_t trailing_optionals() noexcept {
 }
 
 template <class R>
-struct unwrap_stream {
-    using type = R;
-};
+struct unwrap_stream : std::type_identity<R> {};
 template <class T>
-struct unwrap_stream<stream<T>> {
-    using type = T;
-};
+struct unwrap_stream<stream<T>> : std::type_identity<T> {};
 
 /// A parameter is given what was kept for it: the view, or the value itself.
 template <class T>
@@ -207,14 +199,10 @@ struct signature<R, context&, Ps...> : basic_signature<true, R, Ps...> {};
 
 template <class F>
 struct signature_of;
-template <class R, class... Ps>
-struct signature_of<R (*)(Ps...)> : signature<R, Ps...> {};
-template <class R, class... Ps>
-struct signature_of<R (*)(Ps...) noexcept> : signature<R, Ps...> {};
-template <class L, class R, class... Ps>
-struct signature_of<R (L::*)(Ps...) const> : signature<R, Ps...> {};
-template <class L, class R, class... Ps>
-struct signature_of<R (L::*)(Ps...) const noexcept> : signature<R, Ps...> {};
+template <class R, class... Ps, bool Nothrow>
+struct signature_of<R (*)(Ps...) noexcept(Nothrow)> : signature<R, Ps...> {};
+template <class L, class R, class... Ps, bool Nothrow>
+struct signature_of<R (L::*)(Ps...) const noexcept(Nothrow)> : signature<R, Ps...> {};
 
 /// A class whose one call operator has a signature of its own (no template, no overloads).
 template <class L>

@@ -27,9 +27,6 @@ class listed_turn;
 class actors final : public actor_home {
 public:
     explicit actors(call_service& calls) : actor_home(calls, calls.self()), m_watch(make_deadlock_watch(calls, m_waits)) {}
-    actors(const actors&) = delete;
-    actors& operator=(const actors&) = delete;
-    ~actors() = default;
 
     void add(actor_state& a) noexcept;
     void remove(actor_state& a) noexcept;

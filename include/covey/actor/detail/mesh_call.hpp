@@ -47,14 +47,10 @@ private:
 
 /// The type in which an argument is sent to several peers: arrays of numbers as views, so that they are not copied for each.
 template <class Parameter>
-struct mesh_argument {
-    using type = Parameter;
-};
+struct mesh_argument : std::type_identity<Parameter> {};
 template <class Parameter>
     requires wire::is_numbers<Parameter>
-struct mesh_argument<Parameter> {
-    using type = std::span<const typename Parameter::value_type>;
-};
+struct mesh_argument<Parameter> : std::type_identity<std::span<const typename Parameter::value_type>> {};
 /// Converts an argument, which outlives the calls, to the type that a method or a peer takes.
 template <class Parameter, class Arg>
 decltype(auto) member_argument(const Arg& arg) {

@@ -36,15 +36,7 @@ template <auto M, auto... Ms>
 inline constexpr bool is_among<M, methods<Ms...>> =
     (std::is_same_v<std::integral_constant<decltype(M), M>, std::integral_constant<decltype(Ms), Ms>> || ...);
 template <class Actor, auto M>
-constexpr bool find_beside() {
-    if constexpr (requires { typename Actor::runs_beside; }) {
-        return is_among<M, typename Actor::runs_beside>;
-    } else {
-        return false;
-    }
-}
-template <class Actor, auto M>
-inline constexpr bool runs_beside = find_beside<Actor, M>();
+inline constexpr bool runs_beside = requires { requires is_among<M, typename Actor::runs_beside>; };
 
 /// What a pointer to a member function says. `Ps`: without the context. `Actor` is the class itself where the method is that of a base.
 template <class T, bool TakesContext, class R, class... Ps>
@@ -117,10 +109,8 @@ template <class T, class R, class... Ps>
 struct method_of<R (T::*)(context&, Ps...)> : method_parts<T, true, R, Ps...> {};
 template <class T, class R, class... Ps>
 struct method_of<R (T::*)(Ps...) noexcept> : method_of<R (T::*)(Ps...)> {};
-template <class T, class R, class... Ps>
-struct method_of<R (T::*)(Ps...) const> : method_of<R (T::*)(Ps...)> {};
-template <class T, class R, class... Ps>
-struct method_of<R (T::*)(Ps...) const noexcept> : method_of<R (T::*)(Ps...)> {};
+template <class T, class R, class... Ps, bool Nothrow>
+struct method_of<R (T::*)(Ps...) const noexcept(Nothrow)> : method_of<R (T::*)(Ps...)> {};
 
 }  // namespace covey::detail
 

@@ -40,9 +40,6 @@ public:
           m_record(std::make_shared<const name_record>(std::move(about))),
           m_resources(std::move(resources)),
           m_loss(std::move(unreported_loss)) {}
-    named_actor(const named_actor&) = delete;
-    named_actor& operator=(const named_actor&) = delete;
-    ~named_actor() = default;
 
     /// Tells the keepers, and makes the instance. Throws errc::actor_lost if somebody else holds the name, and what the constructor and on_start throw.
     task<void> begin(std::shared_ptr<actors> home);

@@ -38,9 +38,6 @@ struct name_route;
 class names final : public std::enable_shared_from_this<names> {
 public:
     explicit names(call_service& calls);
-    names(const names&) = delete;
-    names& operator=(const names&) = delete;
-    ~names() = default;
 
     static const std::shared_ptr<names>& of(call_service& calls);
     peer_id self() const noexcept { return m_here; }

@@ -12,10 +12,6 @@ namespace covey::detail {
 /// Credit comes from the thread that reads the link, and is spent by the one coroutine that writes the stream. Thread-safe.
 class credit_gate {
 public:
-    credit_gate() noexcept = default;
-    credit_gate(const credit_gate&) = delete;
-    credit_gate& operator=(const credit_gate&) = delete;
-
     /// False: too much; see credit_account.
     [[nodiscard]] bool grant(stream_credit more) noexcept {
         woken_list woken;

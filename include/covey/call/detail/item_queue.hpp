@@ -27,10 +27,6 @@ class item_queue {
 public:
     static constexpr stream_credit window{stream_credit::items_usual, stream_credit::bytes_usual};
 
-    item_queue() noexcept = default;
-    item_queue(const item_queue&) = delete;
-    item_queue& operator=(const item_queue&) = delete;
-
     // For the reader.
 
     class arrival_awaiter : waiter {

@@ -55,10 +55,6 @@ task<void> for_parts(std::size_t bytes, std::size_t at_once, const Each& each) {
 /// One attempt to bring an object: who brings it writes, anybody reads. Thread-safe.
 class arrival final : public part_taker {
 public:
-    arrival() noexcept = default;
-    arrival(const arrival&) = delete;
-    arrival& operator=(const arrival&) = delete;
-
     // For who brings it.
 
     /// There is room for it.

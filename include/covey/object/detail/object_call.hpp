@@ -66,26 +66,16 @@ private:
 template <class F, class Function>
 struct putting_of;
 template <class F, class R, class... Ps>
-struct putting_of<F, R(Ps...)> {
-    using type = putting<F, false, R, Ps...>;
-};
+struct putting_of<F, R(Ps...)> : std::type_identity<putting<F, false, R, Ps...>> {};
 template <class F, class R, class... Ps>
-struct putting_of<F, R(context&, Ps...)> {
-    using type = putting<F, true, R, Ps...>;
-};
+struct putting_of<F, R(context&, Ps...)> : std::type_identity<putting<F, true, R, Ps...>> {};
 
 template <class F>
 struct function_type;
-template <class R, class... Ps>
-struct function_type<R (*)(Ps...)> {
-    using type = R(Ps...);
-};
-template <class R, class... Ps>
-struct function_type<R (*)(Ps...) noexcept> : function_type<R (*)(Ps...)> {};
-template <class L, class R, class... Ps>
-struct function_type<R (L::*)(Ps...) const> : function_type<R (*)(Ps...)> {};
-template <class L, class R, class... Ps>
-struct function_type<R (L::*)(Ps...) const noexcept> : function_type<R (*)(Ps...)> {};
+template <class R, class... Ps, bool Nothrow>
+struct function_type<R (*)(Ps...) noexcept(Nothrow)> : std::type_identity<R(Ps...)> {};
+template <class L, class R, class... Ps, bool Nothrow>
+struct function_type<R (L::*)(Ps...) const noexcept(Nothrow)> : std::type_identity<R(Ps...)> {};
 
 /// What runs F, called with Args, and puts its result.
 template <class F, class... Args>

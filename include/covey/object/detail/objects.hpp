@@ -28,9 +28,6 @@ namespace covey::detail {
 class objects final : public std::enable_shared_from_this<objects> {
 public:
     explicit objects(call_service& calls);
-    objects(const objects&) = delete;
-    objects& operator=(const objects&) = delete;
-    ~objects() = default;
 
     static const std::shared_ptr<objects>& of(call_service& calls);
     /// The peer whose they are.
