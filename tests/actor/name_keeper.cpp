@@ -31,6 +31,14 @@ std::vector<peer_id> peers() {
     return all;
 }
 
+/// All members keep names, each on its own host.
+template <class Keeper>
+void see(Keeper& keeper, const std::vector<peer_id>& members, time_point now) {
+    std::vector<detail::located_peer> keepers;
+    for (const peer_id each : members) keepers.push_back({each, each.value});
+    keeper.see(members, std::move(keepers), now);
+}
+
 name_record record(tenure held, std::uint64_t version = 1) {
     name_record r;
     r.name = name;
@@ -43,7 +51,7 @@ name_record record(tenure held, std::uint64_t version = 1) {
 TEST_CASE("a keeper keeps what is newest", "[actor][names]") {
     name_keeper k;
     time_point now{1000s};
-    k.see(peers(), now);
+    see(k, peers(), now);
     CHECK(k.find(name, now).is == name_answer::state::unknown);
     REQUIRE(k.claim(name, {1, {1}}, {}, now).is_granted);
     CHECK_FALSE(k.claim(name, {1, {2}}, {}, now).is_granted);
@@ -55,7 +63,7 @@ TEST_CASE("a keeper keeps what is newest", "[actor][names]") {
     CHECK(k.due({2}, now).empty());
 
     now += 10s;
-    k.see({{2}, {3}, {4}, {5}}, now);
+    see(k, {{2}, {3}, {4}, {5}}, now);
     std::vector<peer_id> takers;
     for (int i = 0; i < 20; ++i, now += 100ms) {
         for (std::uint64_t who = 2; who <= 5; ++who) {
@@ -79,7 +87,7 @@ TEST_CASE("a keeper keeps what is newest", "[actor][names]") {
 TEST_CASE("a record that arrives after the stop does not revive the actor", "[actor][names]") {
     name_keeper k;
     const time_point now{1000s};
-    k.see(peers(), now);
+    see(k, peers(), now);
     for (std::uint64_t term = 1; term <= 2; ++term) {
         const tenure held{term, {term}};
         REQUIRE(k.claim(name, held, {}, now).is_granted);
@@ -92,7 +100,7 @@ TEST_CASE("a record that arrives after the stop does not revive the actor", "[ac
 TEST_CASE("a claim on a stopped name is reported and outlives the old record", "[actor][names]") {
     name_keeper k;
     time_point now{1000s};
-    k.see(peers(), now);
+    see(k, peers(), now);
     k.end(name, {7, {1}}, "done", now);
     now += name_keeper::held_for + name_keeper::term_grace - 1s;
     k.forget(now);
@@ -125,7 +133,7 @@ std::size_t holders_in_the_end(std::uint64_t seed) {
     time_point now{1000s};
     std::vector<Keeper> keepers(3);
     std::vector<tenure> holders;
-    for (Keeper& k : keepers) k.see(peers(), now);
+    for (Keeper& k : keepers) see(k, peers(), now);
     const auto tell = [&](std::size_t i, Keeper& k) {
         const name_answer said = k.put(record(holders[i]), now);
         if (said.is == name_answer::state::wanted) {
@@ -140,7 +148,7 @@ std::size_t holders_in_the_end(std::uint64_t seed) {
             // A part of the mesh is not seen for a while.
             std::vector<peer_id> some = peers();
             if (random.below(2) == 0) std::erase_if(some, [&](peer_id) { return random.below(2) == 0; });
-            keepers[random.below(3)].see(some, now);
+            see(keepers[random.below(3)], some, now);
         } else if (random.below(5) == 0) {
             const bool is_one = std::ranges::any_of(holders, [&](const tenure& t) { return t.holder == who; });
             if (is_one) continue;
@@ -157,7 +165,7 @@ std::size_t holders_in_the_end(std::uint64_t seed) {
         }
     }
     if (holders.empty()) return 1;  // nobody wanted it
-    for (Keeper& k : keepers) k.see(peers(), now);
+    for (Keeper& k : keepers) see(k, peers(), now);
     for (int round = 0; round < 10; ++round, now += 2s) {
         for (Keeper& k : keepers) {
             for (std::size_t i = holders.size(); i-- > 0;) tell(i, k);
@@ -186,7 +194,7 @@ TEST_CASE("the main peer passes a name on only by its own grant, and after the h
     name_keeper keeper;
     const time_point start = time_point{} + 1h;
     keeper.set_main(main);
-    keeper.see(peers(), start);
+    see(keeper, peers(), start);
     keeper.put(of_job({1, first}), start);
     CHECK_FALSE(keeper.claim(name, {3, second}, {2, second}, start + name_keeper::confirmed_for).is_granted);
     CHECK(keeper.claim(name, {3, second}, {1, first}, start + 1s).is_granted);
@@ -197,7 +205,7 @@ TEST_CASE("the main peer passes a name on only by its own grant, and after the h
 TEST_CASE("a keeper takes over many names a few at a time", "[actor]") {
     name_keeper keeper;
     const time_point start = time_point{} + 1h;
-    keeper.see(peers(), start);
+    see(keeper, peers(), start);
     for (int i = 0; i < 100; ++i) {
         name_record r = record({1, peer_id{i < 10 ? 9U : 2U}});
         r.name = std::to_string(i);

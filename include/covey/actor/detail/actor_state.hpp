@@ -29,12 +29,6 @@ class object_state;
 class scope_link;
 struct turn_scopes;
 
-/// What an actor is linked by to the others of its peer.
-struct actor_link {
-    actor_state* next = nullptr;
-    actor_state* previous = nullptr;
-};
-
 /// Shows a method that is a coroutine to deadlock detection and `peerd why`, for as long as this lives.
 class listed_turn {
 public:
@@ -266,7 +260,8 @@ private:
     const std::shared_ptr<actor_home> m_home;
     const std::type_info& m_type;
     std::shared_ptr<resource_place> m_resources;
-    actor_link m_link;
+    actor_state* m_next = nullptr;  // among the actors of its peer
+    actor_state* m_previous = nullptr;
     method_stream* m_streams = nullptr;
     std::weak_ptr<object_state> m_object;
     std::shared_ptr<actor_work> m_background;

@@ -91,8 +91,6 @@ public:
     void set_majority(bool has_majority) noexcept { m_has_majority = has_majority; }
     /// These are the members from now on, and those of them that may keep names.
     void see(std::vector<peer_id> members, std::vector<located_peer> keepers, time_point now);
-    /// The same if all keep names, each on its own host.
-    void see(const std::vector<peer_id>& members, time_point now);
 
     /// Its holder says what is newest. `held` by him: this peer has it. `wanted` by another, who has not begun: he has to hold it by a later term if he
     /// wants to keep it. Anything else: he has lost it. Throws errc::overloaded.

@@ -6,18 +6,14 @@
 #include <covey/call/detail/effects.hpp>
 #include <covey/call/options.hpp>
 #include <covey/core/error.hpp>
-#include <covey/task/detail/awaited_source.hpp>
-#include <covey/task/detail/outcome.hpp>
 #include <covey/task/event.hpp>
 #include <covey/task/semaphore.hpp>
 #include <covey/task/task.hpp>
 #include <covey/task/timeout.hpp>
 
 #include <cstdint>
-#include <exception>
 #include <memory>
 #include <string>
-#include <type_traits>
 #include <utility>
 
 namespace covey::detail {
@@ -30,49 +26,8 @@ const std::string& name_of(const named_handle& to) noexcept;
 std::uint64_t id_of(const named_handle& to) noexcept;
 peer_id holder_of(const named_handle& to);
 semaphore& room_of(named_handle& to) noexcept;
-/// Runs it at this peer, which nobody awaits. Throws errc::shut_down.
-void run_beside(named_handle& to, task<void> t);
 /// Ends the actor, wherever it is, after the one-way messages that this peer has sent it.
 task<void> end_named(std::shared_ptr<named_handle> to);
-
-/// What an attempt at the caller's own peer leaves: it goes on when he does not wait any more, as it would elsewhere.
-template <class R>
-struct attempt_here {
-    event has_ended;
-    outcome<R> ended;
-    awaited_source stop;
-    attempt_id within;  ///< the caller's, if that still needs a permit
-
-    static task<void> run(std::shared_ptr<attempt_here> self, task<R> attempt) {
-        task_context context = co_await get_context();
-        const stop_callback forward(context.stop, stop_forwarder<stop_source>{&self->stop});
-        context.stop = self->stop.get_token();
-        context.ancestry.attempt = self->within;
-        try {
-            if constexpr (std::is_void_v<R>) {
-                co_await with_context(attempt, context);
-            } else {
-                self->ended.set(co_await with_context(attempt, context));
-            }
-        } catch (...) {
-            self->ended.failure = std::current_exception();
-        }
-        self->has_ended.set();
-    }
-};
-template <class R>
-task<R> apart(std::shared_ptr<named_handle> to, task<R> attempt) {
-    const auto here = std::make_shared<attempt_here<R>>();
-    const task_context& caller = co_await get_context();
-    if (is_guarded(caller)) here->within = caller.ancestry.attempt;
-    const awaited_source::awaiting awaiting(here->stop, caller);
-    run_beside(*to, attempt_here<R>::run(here, std::move(attempt)));
-    co_await here->has_ended.wait();
-    // The other one may still be going away, and no two threads should have a part in one exception.
-    std::exception_ptr failure = std::exchange(here->ended.failure, nullptr);
-    if (failure != nullptr) std::rethrow_exception(std::move(failure));
-    co_return take(here->ended);
-}
 
 /// One call, until it is answered, however often it is made.
 class named_call {
@@ -96,12 +51,7 @@ public:
     /// has its own.
     actor_call travelling(const actor_turn* turn, order_gate* gate = nullptr) const;
     /// The attempt as it is to be awaited, with this deadline; zero: none.
-    template <class R>
-    task<R> limit(task<R> attempt, duration deadline) const {
-        if (!is_asked_here()) return attempt;
-        task<R> beside = apart(m_to, std::move(attempt));
-        return deadline > duration::zero() ? timeout(std::move(beside), deadline) : std::move(beside);
-    }
+    task<void> limit(task<void> attempt, duration deadline) const;
     /// Whether the next attempt goes to the caller's own peer.
     bool is_asked_here() const noexcept;
     /// The deadline of its options, for order_gate::wait_within before the first `next`.
@@ -132,10 +82,6 @@ void run_told(const std::shared_ptr<named_handle>& to, task<void> call);
 template <class T>
 task<void> without_result(task<T> t) {
     static_cast<void>(co_await std::move(t));
-}
-template <class T>
-void run_told(const std::shared_ptr<named_handle>& to, task<T> call) {
-    run_told(to, without_result(std::move(call)));
 }
 
 /// Returns the text that stands for a handle on the wire.

@@ -105,7 +105,7 @@ inline task<void> queue_named_call(std::shared_ptr<named_handle> to, owning_ptr<
     call.begin();
     gate.outlives_link = true;
     gate.ticket().leave();
-    run_told(to, repeat_named_call(std::move(call), std::move(request)));
+    run_told(to, without_result(repeat_named_call(std::move(call), std::move(request))));
 }
 
 COVEY_INLINE task<std::shared_ptr<attempt_result>> call_named(const actor_handle& to, const call_options& options,

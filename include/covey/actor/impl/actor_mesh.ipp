@@ -2,6 +2,7 @@
 
 #include <covey/actor/actor_mesh.hpp>
 #include <covey/actor/detail/actors.hpp>
+#include <covey/call/captured_error.hpp>
 #include <covey/call/detail/records.hpp>
 #include <covey/call/detail/refusal.hpp>
 #include <covey/core/detail/concat.hpp>
@@ -17,19 +18,14 @@ namespace covey::detail {
 inline errc errc_of(const error& e) noexcept { return static_cast<errc>(e.code().value()); }
 
 COVEY_INLINE member_failure caught_member_failure(peer_id self) {
-    const auto code = [](errc e) { return static_cast<std::uint16_t>(e); };
     try {
-        throw;
-    } catch (const error& e) {
-        return {code(errc_of(e)), {}, without_code(e.code(), e.what()), e.peer() ? e.peer() : self};
-    } catch (const remote_error& e) {
-        return {0, e.type_name(), error_record(e.message(), e.thrown_code()), e.peer()};
-    } catch (const received_exception& e) {
-        return {0, e.origin.type_name(), current_exception_record(), e.origin.peer()};
+        captured_error why = captured_error::current(self);
+        return {why.code, std::move(why.type), std::move(why.record), why.code != 0 && !why.peer ? self : why.peer};
     } catch (const stopped&) {
-        return {code(errc::peer_lost), {}, "the peer is shutting down and stopped the method before it had a result", self};
-    } catch (...) {
-        return {0, current_exception_type(), current_exception_record(), self};
+        return {static_cast<std::uint16_t>(errc::peer_lost),
+                {},
+                "the peer is shutting down and stopped the method before it had a result",
+                self};
     }
 }
 

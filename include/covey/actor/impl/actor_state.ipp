@@ -43,8 +43,8 @@ inline void note_actors(const std::atomic<call_service*>& peer, bool has_any) no
 
 COVEY_INLINE void actors::add(actor_state& a) noexcept {
     const std::lock_guard lock(m_lock);
-    a.m_link.next = m_first;
-    if (m_first != nullptr) m_first->m_link.previous = &a;
+    a.m_next = m_first;
+    if (m_first != nullptr) m_first->m_previous = &a;
     if (std::exchange(m_first, &a) == nullptr) note_actors(m_calls, true);
 }
 
@@ -67,9 +67,9 @@ COVEY_INLINE void actors::remove(actor_state& a) noexcept {
         m_by_number.erase(a.m_number);
     }
     const std::lock_guard lock(m_lock);
-    if (a.m_link.previous == nullptr && m_first != &a) return;  // its construction failed
-    (a.m_link.previous != nullptr ? a.m_link.previous->m_link.next : m_first) = a.m_link.next;
-    if (a.m_link.next != nullptr) a.m_link.next->m_link.previous = a.m_link.previous;
+    if (a.m_previous == nullptr && m_first != &a) return;  // its construction failed
+    (a.m_previous != nullptr ? a.m_previous->m_next : m_first) = a.m_next;
+    if (a.m_next != nullptr) a.m_next->m_previous = a.m_previous;
     if (m_first == nullptr) note_actors(m_calls, false);
 }
 
@@ -81,7 +81,7 @@ COVEY_INLINE std::vector<std::shared_ptr<actor_state>> actors::all() const {
         const std::lock_guard lock(m_lock);  // without allocations
         // Not const: converting to weak_ptr<const T> takes a strong reference, which may be the last one, and ends under the lock.
         actor_state* each = m_first;
-        for (; each != nullptr && found.size() < found.capacity(); each = each->m_link.next) {
+        for (; each != nullptr && found.size() < found.capacity(); each = each->m_next) {
             if (std::shared_ptr<actor_state> alive = each->weak_from_this().lock()) found.push_back(std::move(alive));
         }
         if (each == nullptr) return found;
@@ -90,14 +90,14 @@ COVEY_INLINE std::vector<std::shared_ptr<actor_state>> actors::all() const {
 
 COVEY_INLINE void actors::for_each_turn(function_ref<void(const actor_state&, const listed_turn&)> visit) const {
     const std::lock_guard lock(m_lock);
-    for (const actor_state* each = m_first; each != nullptr; each = each->m_link.next)
+    for (const actor_state* each = m_first; each != nullptr; each = each->m_next)
         each->for_each_turn([&](const listed_turn& turn) { visit(*each, turn); });
 }
 
 COVEY_INLINE std::uint64_t actors::pending_stops() const noexcept {
     std::uint64_t released = 0;
     const std::lock_guard lock(m_lock);
-    for (actor_state* each = m_first; each != nullptr; each = each->m_link.next) {  // not const, as in all()
+    for (actor_state* each = m_first; each != nullptr; each = each->m_next) {  // not const, as in all()
         if (each->awaits_stop() && each->weak_from_this().expired()) ++released;
     }
     return released + m_pending_stops;

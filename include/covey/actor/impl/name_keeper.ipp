@@ -29,12 +29,6 @@ COVEY_INLINE void name_keeper::watch(entry& e) {
     if (lacks_holder(e) && !std::exchange(e.is_watched, true)) m_watched.push_back(e.record.name);
 }
 
-COVEY_INLINE void name_keeper::see(const std::vector<peer_id>& members, time_point now) {
-    std::vector<located_peer> keepers;
-    for (const peer_id each : members) keepers.push_back({each, each.value});
-    see(members, std::move(keepers), now);
-}
-
 COVEY_INLINE void name_keeper::for_each(function_ref<void(const name_record&)> visit) const {
     for (const auto& [name, e] : m_all) {
         if (e.record.held && !e.is_over) visit(e.record);

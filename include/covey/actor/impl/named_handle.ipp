@@ -10,6 +10,7 @@
 #include <covey/core/detail/concat.hpp>
 #include <covey/mesh/view.hpp>
 #include <covey/object/detail/objects.hpp>
+#include <covey/task/detail/awaited_source.hpp>
 #include <covey/task/schedule.hpp>
 #include <covey/task/timeout.hpp>
 #include <covey/util/hex.hpp>
@@ -271,6 +272,49 @@ COVEY_INLINE actor_call named_call::travelling(const actor_turn* turn, order_gat
     return sent;
 }
 
+/// Runs it at this peer, which nobody awaits. Throws errc::shut_down.
+inline void run_beside(named_handle& to, task<void> t) {
+    if (!to.home()->run(std::move(t))) throw error(errc::shut_down, "this peer has left the mesh");
+}
+
+/// What an attempt at the caller's own peer leaves: it goes on when he does not wait any more, as it would elsewhere.
+struct attempt_here {
+    event has_ended;
+    std::exception_ptr failure;
+    awaited_source stop;
+    attempt_id within;  ///< the caller's, if that still needs a permit
+
+    static task<void> run(std::shared_ptr<attempt_here> self, task<void> attempt) {
+        task_context context = co_await get_context();
+        const stop_callback forward(context.stop, stop_forwarder<stop_source>{&self->stop});
+        context.stop = self->stop.get_token();
+        context.ancestry.attempt = self->within;
+        try {
+            co_await with_context(attempt, context);
+        } catch (...) {
+            self->failure = std::current_exception();
+        }
+        self->has_ended.set();
+    }
+};
+
+inline task<void> apart(std::shared_ptr<named_handle> to, task<void> attempt) {
+    const auto here = std::make_shared<attempt_here>();
+    const task_context& caller = co_await get_context();
+    if (is_guarded(caller)) here->within = caller.ancestry.attempt;
+    const awaited_source::awaiting awaiting(here->stop, caller);
+    run_beside(*to, attempt_here::run(here, std::move(attempt)));
+    co_await here->has_ended.wait();
+    // The other one may still be going away, and no two threads should have a part in one exception.
+    if (here->failure != nullptr) std::rethrow_exception(std::exchange(here->failure, nullptr));
+}
+
+COVEY_INLINE task<void> named_call::limit(task<void> attempt, duration deadline) const {
+    if (!is_asked_here()) return attempt;
+    task<void> beside = apart(m_to, std::move(attempt));
+    return deadline > duration::zero() ? timeout(std::move(beside), deadline) : std::move(beside);
+}
+
 COVEY_INLINE void named_call::throw_if_replaced(const error& e) const {
     if (e.code() != errc::name_taken) return;
     throw error(errc::actor_lost,
@@ -380,9 +424,6 @@ COVEY_INLINE const std::string& name_of(const named_handle& to) noexcept { retur
 COVEY_INLINE std::uint64_t id_of(const named_handle& to) noexcept { return to.id(); }
 COVEY_INLINE peer_id holder_of(const named_handle& to) { return to.holder(); }
 COVEY_INLINE semaphore& room_of(named_handle& to) noexcept { return to.room(); }
-COVEY_INLINE void run_beside(named_handle& to, task<void> t) {
-    if (!to.home()->run(std::move(t))) throw error(errc::shut_down, "this peer has left the mesh");
-}
 COVEY_INLINE task<void> end_named(std::shared_ptr<named_handle> to) {
     const task_context& caller = co_await get_context();
     // A stop has no number, and would overtake the one-way messages. A method of the actor cannot wait for those behind it.
