@@ -2,6 +2,7 @@
 
 #include <covey/call/detail/records.hpp>
 #include <covey/call/remote.hpp>
+#include <covey/core/detail/at_exit.hpp>
 #include <covey/mesh/view.hpp>
 #include <covey/object/detail/drain.hpp>
 #include <covey/object/detail/objects.hpp>
@@ -56,10 +57,7 @@ struct left_mapped {
 
 COVEY_INLINE void objects::on_close() noexcept {
     left_mapped left;
-    struct keep_left {
-        ~keep_left() { left_mapped::keep(std::move(left)); }
-        left_mapped& left;
-    } const at_end{left};
+    const at_exit keep_left([&left] { left_mapped::keep(std::move(left)); });
     std::map<std::uint64_t, loan> lent;
     m_replicas.on_close();
     const std::lock_guard lock(m_mutex);

@@ -4,6 +4,7 @@
 #include <covey/call/detail/records.hpp>
 #include <covey/call/on_every.hpp>
 #include <covey/call/remote.hpp>
+#include <covey/core/detail/at_exit.hpp>
 #include <covey/core/detail/concat.hpp>
 #include <covey/mesh/view.hpp>
 #include <covey/object/detail/handle.hpp>
@@ -260,19 +261,13 @@ COVEY_INLINE task<std::pair<std::size_t, std::string>> replicas::add(std::shared
         // An actor's saved state can name the object again before the first placement has ended.
         table.m_all.try_emplace(object->id(), std::move(made));
     }
-    struct placing {
-        ~placing() {
-            const bool is_outdated = calls.members()->number != view;
-            table.update(id, [&](entry& known) {
-                known.is_placing = false;
-                if (is_outdated || !known.is_confirmed) table.m_next_repair = {};
-            });
-        }
-        call_service& calls;
-        replicas& table;
-        object_id id;
-        std::uint64_t view;
-    } const guard{calls, table, object->id(), view};
+    const at_exit end_placing([&] {
+        const bool is_outdated = calls.members()->number != view;
+        table.update(object->id(), [&](entry& known) {
+            known.is_placing = false;
+            if (is_outdated || !known.is_confirmed) table.m_next_repair = {};
+        });
+    });
     object->home()->start_maintenance();
     placement placed = co_await place(object, goal);
     co_return std::pair(placed.stored, std::move(placed.failure));
