@@ -8,6 +8,7 @@
 #include <covey/call/detail/records.hpp>
 #include <covey/call/detail/refusal.hpp>
 #include <covey/call/remote.hpp>
+#include <covey/core/detail/at_exit.hpp>
 #include <covey/core/detail/concat.hpp>
 #include <covey/core/simulated_system.hpp>
 #include <covey/object/detail/objects.hpp>
@@ -42,8 +43,8 @@ inline void note_actors(const std::atomic<call_service*>& peer, bool has_any) no
 
 COVEY_INLINE void actors::add(actor_state& a) noexcept {
     const std::lock_guard lock(m_lock);
-    a.m_link.next = m_first;
-    if (m_first != nullptr) m_first->m_link.previous = &a;
+    a.m_next = m_first;
+    if (m_first != nullptr) m_first->m_previous = &a;
     if (std::exchange(m_first, &a) == nullptr) note_actors(m_calls, true);
 }
 
@@ -66,9 +67,9 @@ COVEY_INLINE void actors::remove(actor_state& a) noexcept {
         m_by_number.erase(a.m_number);
     }
     const std::lock_guard lock(m_lock);
-    if (a.m_link.previous == nullptr && m_first != &a) return;  // its construction failed
-    (a.m_link.previous != nullptr ? a.m_link.previous->m_link.next : m_first) = a.m_link.next;
-    if (a.m_link.next != nullptr) a.m_link.next->m_link.previous = a.m_link.previous;
+    if (a.m_previous == nullptr && m_first != &a) return;  // its construction failed
+    (a.m_previous != nullptr ? a.m_previous->m_next : m_first) = a.m_next;
+    if (a.m_next != nullptr) a.m_next->m_previous = a.m_previous;
     if (m_first == nullptr) note_actors(m_calls, false);
 }
 
@@ -80,7 +81,7 @@ COVEY_INLINE std::vector<std::shared_ptr<actor_state>> actors::all() const {
         const std::lock_guard lock(m_lock);  // without allocations
         // Not const: converting to weak_ptr<const T> takes a strong reference, which may be the last one, and ends under the lock.
         actor_state* each = m_first;
-        for (; each != nullptr && found.size() < found.capacity(); each = each->m_link.next) {
+        for (; each != nullptr && found.size() < found.capacity(); each = each->m_next) {
             if (std::shared_ptr<actor_state> alive = each->weak_from_this().lock()) found.push_back(std::move(alive));
         }
         if (each == nullptr) return found;
@@ -89,14 +90,14 @@ COVEY_INLINE std::vector<std::shared_ptr<actor_state>> actors::all() const {
 
 COVEY_INLINE void actors::for_each_turn(function_ref<void(const actor_state&, const listed_turn&)> visit) const {
     const std::lock_guard lock(m_lock);
-    for (const actor_state* each = m_first; each != nullptr; each = each->m_link.next)
+    for (const actor_state* each = m_first; each != nullptr; each = each->m_next)
         each->for_each_turn([&](const listed_turn& turn) { visit(*each, turn); });
 }
 
 COVEY_INLINE std::uint64_t actors::pending_stops() const noexcept {
     std::uint64_t released = 0;
     const std::lock_guard lock(m_lock);
-    for (actor_state* each = m_first; each != nullptr; each = each->m_link.next) {  // not const, as in all()
+    for (actor_state* each = m_first; each != nullptr; each = each->m_next) {  // not const, as in all()
         if (each->awaits_stop() && each->weak_from_this().expired()) ++released;
     }
     return released + m_pending_stops;
@@ -298,18 +299,8 @@ COVEY_INLINE bool actor_state::is_waited_for_by(const actor_turn* innermost) con
 
 COVEY_INLINE task<bool> actor_state::wait(std::shared_ptr<actor_place> place, bool is_call, const char* method,
                                           const task_context* caller) {
-    struct giving_up {
-        ~giving_up() {
-            if (has_turn) {
-                of.give_room_back(place);
-            } else {
-                of.give_up(place);
-            }
-        }
-        actor_state& of;
-        actor_place& place;
-        bool has_turn;
-    } guard{*this, *place, false};
+    bool has_turn = false;
+    const at_exit end_of_wait([&] { has_turn ? give_room_back(*place) : give_up(*place); });
     if (is_call && refuses() && !has_name() && !place->has_room) throw_full();
     const task_context& context = co_await get_context();
     // It may end without what it has called, so it gets a moment for that.
@@ -318,8 +309,8 @@ COVEY_INLINE task<bool> actor_state::wait(std::shared_ptr<actor_place> place, bo
         constexpr duration patience = std::chrono::seconds(1);
         duration limit = patience;
         if (context.deadline != never) limit = std::min(limit, (context.deadline - context.scheduler->now()) / 2);
-        guard.has_turn = co_await ends_within(as_task(place->wait()), limit);
-        if (guard.has_turn) co_return true;
+        has_turn = co_await ends_within(as_task(place->wait()), limit);
+        if (has_turn) co_return true;
         if (!is_waited_for_by(context.turn)) continue;
         std::string chain = name_in_turn(*this, method);
         for (const turn_mark& m : marks_of(context.turn)) {
@@ -340,7 +331,7 @@ COVEY_INLINE task<bool> actor_state::wait(std::shared_ptr<actor_place> place, bo
         if (is_call && is_reentrant()) co_return false;
         throw refusal(errc::deadlock_suspected, listed.cycle(), m_home->self());
     }
-    guard.has_turn = true;
+    has_turn = true;
     co_return true;
 }
 

@@ -4,6 +4,7 @@
 #include <covey/call/detail/records.hpp>
 #include <covey/call/detail/refusal.hpp>
 #include <covey/call/remote.hpp>
+#include <covey/core/detail/at_exit.hpp>
 #include <covey/core/detail/concat.hpp>
 #include <covey/task/event.hpp>
 #include <covey/task/schedule.hpp>
@@ -14,19 +15,16 @@
 
 namespace covey::detail {
 
-inline std::atomic<const call_decoder*>& last_call_decoder() noexcept {
-    static std::atomic<const call_decoder*> last{nullptr};
-    return last;
-}
+inline constinit std::atomic<const call_decoder*> last_call_decoder{nullptr};
 
 COVEY_INLINE call_decoder::call_decoder(const char* type_name, function how) noexcept
-    : key(fnv1a(std::string_view(type_name))), decode(how), next(last_call_decoder().load()) {
-    while (!last_call_decoder().compare_exchange_weak(next, this)) {}
+    : key(fnv1a(std::string_view(type_name))), decode(how), next(last_call_decoder.load()) {
+    while (!last_call_decoder.compare_exchange_weak(next, this)) {}
 }
 
 COVEY_INLINE const call_decoder* call_decoder::find(std::uint64_t key) noexcept {
     const call_decoder* found = nullptr;
-    for (const call_decoder* each = last_call_decoder().load(); each != nullptr; each = each->next) {
+    for (const call_decoder* each = last_call_decoder.load(); each != nullptr; each = each->next) {
         if (each->key == key && std::exchange(found, each) != nullptr) return nullptr;
     }
     return found;
@@ -158,10 +156,6 @@ private:
     bool m_has_ended = false;
 };
 
-struct stop_served_range {
-    void operator()(served_range* range) const noexcept { range->stop(); }
-};
-
 // NOLINTNEXTLINE(cppcoreguidelines-avoid-reference-coroutine-parameters): the served call owns its context
 inline stream<std::vector<range_outcome>> serve_range(context& ctx, range_order order) {
     const task_context& here = co_await get_context();
@@ -176,7 +170,7 @@ inline stream<std::vector<range_outcome>> serve_range(context& ctx, range_order 
 
     order.rank = std::min(order.rank, priority::low);
     const auto range = std::make_shared<served_range>(calls, *function, *decoder);
-    const std::unique_ptr<served_range, stop_served_range> stop_at_end(range.get());
+    const at_exit stop_at_end([&range] { range->stop(); });
     range->start(std::move(order), here);
     for (bool is_last = false; !is_last;) {
         co_await range->due().wait();
