@@ -284,10 +284,7 @@ private:
         }
         co_return to_rows<T>(rows);
     }
-    static task<dataset> wrap(task<detail::plan> running) {
-        detail::plan stored = co_await std::move(running);
-        co_return dataset(std::move(stored));
-    }
+    static task<dataset> wrap(task<detail::plan> running) { co_return dataset(co_await std::move(running)); }
     static task<std::vector<shard<T>>> wrap(task<std::vector<detail::shard_ref>> running) {
         const std::vector<detail::shard_ref> parts = co_await std::move(running);
         co_return std::vector<shard<T>>(parts.begin(), parts.end());

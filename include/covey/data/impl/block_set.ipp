@@ -66,8 +66,7 @@ COVEY_INLINE task<slice_group> block_set::locate(const row_ranges* ranges, std::
         const auto repair = [&](std::size_t i) { return recompute((*ranges)[lost[i]].block, stale[lost[i]].data); };
         co_await for_each_index(0, lost.size(), static_cast<std::size_t>(m_from->run().workers), repair);
     }
-    slice_group group{m_schema, slices_of(*ranges)};
-    co_return group;
+    co_return slice_group{m_schema, slices_of(*ranges)};
 }
 
 COVEY_INLINE task<void> block_set::recompute(std::size_t number, byte_object stale) {

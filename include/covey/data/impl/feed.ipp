@@ -32,16 +32,14 @@ public:
         std::vector<std::vector<offered_file>> offers(m_inputs.all.size());
         for (std::size_t source = 0; source < offers.size(); ++source) {
             const recorded_input& input = m_inputs.all[source];
-            auto look = [&] { input.scan != nullptr ? leave_out_untouched(source) : offers[source].push_back(offer_rows(source)); };
-            co_await blocking(look);
+            co_await blocking([&] { input.scan != nullptr ? leave_out_untouched(source) : offers[source].push_back(offer_rows(source)); });
             if (input.scan == nullptr) continue;
             co_await preparer->inspect(input.what, input.output);
             offers[source] = co_await offer_files(source);
             for (const offered_file& each : offers[source]) m_present.keys.emplace(each.entry.name, each.entry.content);
         }
         for (std::size_t source = 0; source < offers.size(); ++source) admit(source, offers[source]);
-        auto mark = [this] { mark_tables(); };
-        co_await blocking(mark);
+        co_await blocking([this] { mark_tables(); });
         if (m_new_path.empty()) co_return;
         co_await refuse_compactions();
         if (m_known != 0 && m_inputs.mixes_rows) {
@@ -248,7 +246,7 @@ private:
         std::vector<offered_file> all;
         std::vector<offered_file> unread;
         std::vector<split> splits;
-        auto describe_files = [&] {
+        co_await blocking([&] {
             entry_maker maker(source, files);
             for (split& each : first_splits(m_run->inspected.at(scan).splits)) {
                 offered_file offer = maker.offer(each.file);
@@ -258,8 +256,7 @@ private:
                 if (!is_read && files.table_version < 0) splits.push_back(std::move(each));
                 (is_read || files.table_version >= 0 ? all : unread).push_back(std::move(offer));
             }
-        };
-        co_await blocking(describe_files);
+        });
         co_await hash_contents(m_run, &m_run->inspected.at(scan).input, &splits, &unread);
         std::ranges::move(unread, std::back_inserter(all));
         co_return all;

@@ -45,13 +45,11 @@ inline std::uint64_t fingerprint_of(const execution& run) {
 }
 
 COVEY_INLINE task<void> list_inputs(execution* run) {
-    auto list = [run] {
+    co_await blocking([run] {
         for (const scan_plan* const scan : scans_of(run->what)) run->listings[scan] = list_files(scan->from);
-    };
-    co_await blocking(list);
+    });
     co_await choose_key_types(run);
-    auto fingerprint = [run] { run->fingerprint = fingerprint_of(*run); };
-    if (!run->what.shape.empty()) co_await blocking(fingerprint);
+    if (!run->what.shape.empty()) co_await blocking([run] { run->fingerprint = fingerprint_of(*run); });
     environment& env = service_host::of(co_await get_context()).calls().env();
     for (const auto& each : run->listings) run->record(env, each.second);
 }
@@ -97,10 +95,7 @@ task<std::vector<Result>> call_for_groups(const execution* run, const std::vecto
     std::vector<Result> results(even_partitions(run->layout, count, divide_up(count, items_per_call_max)));
     const auto border = [&](std::size_t i) { return items->begin() + even_border(count, i, results.size()); };
     // NOLINTNEXTLINE(cppcoreguidelines-avoid-capturing-lambda-coroutines): it outlives its calls
-    const auto call_one = [&](std::size_t i) -> task<void> {
-        const std::vector<Item> some(border(i), border(i + 1));
-        results[i] = co_await call(some);
-    };
+    const auto call_one = [&](std::size_t i) -> task<void> { results[i] = co_await call(std::vector<Item>(border(i), border(i + 1))); };
     co_await for_each_index(0, results.size(), static_cast<std::size_t>(2 * run->workers), call_one);
     co_return results;
 }
@@ -129,10 +124,7 @@ inline task<inspection> inspect_listing(execution* run, std::int64_t split_bytes
 inline task<void> infer_whole_json(execution* run, const source* from, const listing* all, inspection* found) {
     std::vector<std::vector<split>> chunks(all->files.size());
     // NOLINTNEXTLINE(cppcoreguidelines-avoid-capturing-lambda-coroutines): it outlives its calls
-    const auto cut = [&](std::size_t i) -> task<void> {
-        auto open = [&] { return json_chunks(all->files[i]); };
-        chunks[i] = co_await blocking(open);
-    };
+    const auto cut = [&](std::size_t i) -> task<void> { chunks[i] = co_await blocking([&] { return json_chunks(all->files[i]); }); };
     co_await for_each_index(0, chunks.size(), static_cast<std::size_t>(2 * run->workers), cut);
 
     std::vector<std::vector<std::string>> schemas(chunks.size());
@@ -145,7 +137,7 @@ inline task<void> infer_whole_json(execution* run, const source* from, const lis
     const auto infer = [&](std::size_t i) -> task<void> { *work[i].second = co_await remote(fn<infer_json_chunk>, *from, *work[i].first); };
     co_await for_each_index(0, work.size(), static_cast<std::size_t>(2 * run->workers), infer);
 
-    auto merge = [&] {
+    co_await blocking([&] {
         std::map<std::string, std::string> by_path;
         for (std::size_t i = 0; i < chunks.size(); ++i) {
             std::string merged = merge_json_chunks(schemas[i]);
@@ -156,8 +148,7 @@ inline task<void> infer_whole_json(execution* run, const source* from, const lis
         for (split& each : found->splits) {
             if (const auto at = by_path.find(each.file.path); at != by_path.end()) set_json_columns(each, at->second);
         }
-    };
-    co_await blocking(merge);
+    });
 }
 
 /// Adds the kinds of value that CSV files have after their sample, in the columns that the plan reads.
@@ -369,7 +360,7 @@ inline task<inspected_scan> inspect_scan(execution* run, const branch* what, sca
 
     united_columns columns;
     bool prunes_again = false;
-    auto unify = [&] {
+    const schema_ptr schema = co_await blocking([&] {
         columns = unite_columns(scan->from, all, found.schemas, {});
         if (!run->appended_columns.empty())
             columns = unite_columns(scan->from, all, found.schemas, table_types_for(*run, *what, *hints, *columns.marked));
@@ -377,8 +368,7 @@ inline task<inspected_scan> inspect_scan(execution* run, const branch* what, sca
         filter = with_conditions(scan->filter, early, *unified);
         prunes_again = all.format == file_format::parquet && !is_schema_known && filter && can_prune(*filter, unified);
         return unified;
-    };
-    const schema_ptr schema = co_await blocking(unify);
+    });
     // The files may spell a partition column differently.
     const auto was_misapplied = [&](const expression& each) { return has_columns_of(*known, each) && !has_columns_of(*schema, each); };
     if (std::erase_if(early, was_misapplied) != 0) co_return co_await inspect_scan(run, what, hints);
@@ -500,7 +490,6 @@ inline bound_branch bind_stored(const std::shared_ptr<block_set>& set, std::int6
 
 inline task<std::shared_ptr<block_set>> store_memory(const memory_node* rows, size_limits sizes) {
     const schema_ptr schema = plain_schema(*rows->batches[0]->schema());
-    const ordering unordered;
     std::vector<std::vector<block>> blocks(1);
     for (const batch& given : rows->batches) {
         check(given->Validate(), "from_batches was given an invalid batch");
@@ -509,8 +498,7 @@ inline task<std::shared_ptr<block_set>> store_memory(const memory_node* rows, si
         const std::int64_t step = plain->num_rows() / (bytes_of(*plain) / sizes.block + 1) + 1;
         for (std::int64_t at = 0; at < plain->num_rows(); at += step) {
             std::vector<batch> some(1, slice_rows(plain, at, step));
-            block stored = co_await store_block(std::move(some), unordered, 0, sizes.batch_bytes());
-            blocks[0].push_back(std::move(stored));
+            blocks[0].push_back(co_await store_block(std::move(some), ordering(), 0, sizes.batch_bytes()));
         }
     }
     co_return std::make_shared<block_set>(nullptr, save_schema(schema), std::move(blocks));

@@ -151,9 +151,7 @@ inline stream<batch> stream_run(std::shared_ptr<execution> run) {
     service_host::of(here).spawn_control(produce_rows(run, queue));
 
     bool has_rows = false;
-    for (;;) {
-        batch rows = co_await queue->pop();
-        if (rows == nullptr) break;
+    while (batch rows = co_await queue->pop()) {
         has_rows = true;
         co_yield std::move(rows);
     }

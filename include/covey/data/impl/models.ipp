@@ -94,8 +94,7 @@ COVEY_INLINE task<task_output> model_instance::find_columns(context* about, std:
     task_output output;
     try {
         if (m_is_broken) co_await replace_model(about);
-        task<batch> applying = m_model->apply(empty_batch(load_schema(schema)), about);
-        const batch returned = co_await std::move(applying);
+        const batch returned = co_await m_model->apply(empty_batch(load_schema(schema)), about);
         if (returned != nullptr) output.schema = save_schema(plain_schema(*returned->schema()));
     } catch (const std::exception&) {
         // A model need not accept a batch without rows. The result then has no columns.
@@ -172,9 +171,7 @@ COVEY_INLINE task<task_output> model_instance::run_batches(context* about, slice
     }
     output.counts.push_back(counts);
     if (counts.rows == 0) co_return output;
-    const ordering unordered;
-    block stored = co_await store_block(std::move(results), unordered, 0, sizes.batch_bytes());
-    output.blocks.push_back(std::move(stored));
+    output.blocks.push_back(co_await store_block(std::move(results), ordering(), 0, sizes.batch_bytes()));
     co_return output;
 }
 

@@ -101,16 +101,14 @@ public:
             if (returned.schema.empty()) {
                 const std::shared_ptr<running_pool> pool = co_await m_stage.run().pools.get(part.pool_id);
                 const slice_group no_rows{schema};
-                task<task_output> asking =
-                    pool->instances.call_with<&model_instance::run>({.idempotent = true}, no_rows, sizes, part.pool->on_error);
-                returned = co_await std::move(asking);
+                returned =
+                    co_await pool->instances.call_with<&model_instance::run>({.idempotent = true}, no_rows, sizes, part.pool->on_error);
             }
             task_spec spec{
                 .input_id = not_counted, .steps = part.steps, .output = {.what = sink::kind::count, .id = not_counted}, .sizes = sizes};
             task_feed feed{{slice_group{returned.schema}}, true};
             std::vector<byte_object> near;
-            task<started_task> following = remote({.idempotent = true}, fn<start_task>, moved(spec), moved(feed), std::move(near));
-            const started_task started = co_await std::move(following);
+            const started_task started = co_await remote({.idempotent = true}, fn<start_task>, moved(spec), moved(feed), std::move(near));
             // An aggregate without keys has a row even then, which the next stage makes itself only for input without columns.
             schema = started.output.rows == 0 ? started.output.schema : std::string();
         }
@@ -223,9 +221,7 @@ private:
             m_result.rows += each.rows();
             m_digest += each.digest;
             if (known == each.rows()) continue;
-            task<std::vector<batch>> fetching = fetch_slice(each.slice_of(known, each.rows()), schema, true);
-            std::vector<batch> rows = co_await std::move(fetching);
-            std::ranges::move(rows, std::back_inserter(m_held));
+            std::ranges::move(co_await fetch_slice(each.slice_of(known, each.rows()), schema, true), std::back_inserter(m_held));
             m_held_bytes += each.bytes();
             if (m_held_bytes >= m_held_bytes_max) co_await hand_over();
         }
@@ -234,8 +230,7 @@ private:
     task<void> hand_over() {
         if (m_held.empty()) co_return;
         m_delivered.all = {m_result.rows, m_digest};
-        std::vector<batch> rows = std::exchange(m_held, {});
-        co_await m_consumer->take(m_index, std::move(rows), std::exchange(m_held_bytes, 0));
+        co_await m_consumer->take(m_index, std::exchange(m_held, {}), std::exchange(m_held_bytes, 0));
     }
 
     /// This attempt may go on where an earlier one has ended only if it has given the same rows up to there. `known` of those are in the
@@ -244,8 +239,7 @@ private:
         if (m_result.rows + known < m_delivered.all.count || !m_stage.output().has_digests) co_return;
         std::uint64_t digest = m_digest + next->digest;
         if (known < next->rows()) {
-            task<std::vector<batch>> fetching = fetch_slice(next->slice_of(0, known), schema, true);
-            const std::vector<batch> repeated = co_await std::move(fetching);
+            const std::vector<batch> repeated = co_await fetch_slice(next->slice_of(0, known), schema, true);
             digest = m_digest;
             std::int64_t position = m_result.rows;
             for (const batch& rows : repeated) digest += digest_rows(*rows, std::exchange(position, position + rows->num_rows()));

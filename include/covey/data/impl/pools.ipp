@@ -120,10 +120,7 @@ COVEY_INLINE pool_set::pool_set(const physical_plan& what, const std::vector<mem
 }
 
 COVEY_INLINE task<void> pool_set::start() {
-    for (const auto& each : m_pools) {
-        std::shared_ptr<running_pool> pool = co_await get(each.first);
-        m_kept.push_back(std::move(pool));
-    }
+    for (const auto& each : m_pools) m_kept.push_back(co_await get(each.first));
 }
 
 COVEY_INLINE task<void> pool_set::stop() {

@@ -121,14 +121,13 @@ public:
                 found.add_source(each, bound);
                 m_sources.emplace(&each, std::move(bound));
             }
-            auto trace = [&tracer]() -> schema_ptr {
+            m_columns[number] = co_await blocking([&tracer]() -> schema_ptr {
                 try {
                     return tracer.next_stage();
                 } catch (const data_error&) {
                     return nullptr;
                 }
-            };
-            m_columns[number] = co_await blocking(trace);
+            });
             if (m_columns[number] == nullptr) co_return;
             found.add_stage(m_columns[number]);
         }
@@ -139,10 +138,7 @@ public:
     task<bound_branches> bind_stage(std::size_t number) {
         bound_branches all;
         const stage_plan& what = m_run->what.stages[number];
-        for (const branch& each : what.branches) {
-            bound_branches some = co_await bind_branch(&each, &what.output);
-            std::ranges::move(some, std::back_inserter(all));
-        }
+        for (const branch& each : what.branches) std::ranges::move(co_await bind_branch(&each, &what.output), std::back_inserter(all));
         co_return all;
     }
 
@@ -165,8 +161,7 @@ private:
             each.partitions -= std::exchange(each.gaps, {}).size();  // only a last stage can pick their rows
             for (const std::string& name : each.parts) m_hashes[number] = hash_combine(m_hashes[number], fnv1a(name));
         }
-        std::shared_ptr<stage> next = make_stage(number, std::move(*branches));
-        set_ptr stored = co_await store_stage(std::move(next));
+        set_ptr stored = co_await store_stage(make_stage(number, std::move(*branches)));
         m_columns[number] = load_schema(stored->schema());
         if (m_run->parts) m_hashes[number] = hash_combine(m_hashes[number], hash_layout(*stored));
         co_return stored;
@@ -178,9 +173,7 @@ private:
         const std::vector<step>& steps = first.segments[0].steps;
         const auto* const permute = steps.empty() ? nullptr : std::get_if<permute_step>(&steps.back().what);
         if (permute == nullptr || permute->part != permute_step::phase::spread) co_return nullptr;
-        auto sample = [&first] { return has_many_equal_rows(first.shuffled[0]->blocks()); };
-        const bool is_needed = co_await blocking(sample);
-        if (is_needed) co_return nullptr;
+        if (co_await blocking([&first] { return has_many_equal_rows(first.shuffled[0]->blocks()); })) co_return nullptr;
         m_hashes[number] = hash_input(m_run->what.stages[number].branches[0]);
         co_return first.shuffled[0];
     }
@@ -201,8 +194,8 @@ private:
 
     /// Completes a branch whose input is bound.
     task<bound_branches> with_steps(const branch* what, bound_branch* bound, std::vector<segment>* segments) {
-        auto name_parts = [&] { bound->parts = numbered_parts(hash_input(*what), bound->partitions); };
-        if (m_run->parts && bound->parts.empty()) co_await blocking(name_parts);
+        if (m_run->parts && bound->parts.empty())
+            co_await blocking([&] { bound->parts = numbered_parts(hash_input(*what), bound->partitions); });
         bound->input_id = what->input_id;
         bound->segments = std::move(*segments);
         bound_branches one;
@@ -304,8 +297,7 @@ private:
         bound_branches earlier = co_await bind_stage(number);
         set_ptr set = co_await bypass(number, &earlier);
         if (set == nullptr) set = co_await store(number, &earlier);
-        auto divide = [&] { return reading(bind_exchange(*m_run, *what, set, *output), *set); };
-        bound_branch bound = co_await blocking(divide);
+        bound_branch bound = co_await blocking([&] { return reading(bind_exchange(*m_run, *what, set, *output), *set); });
         bound.shuffled.push_back(set);
         co_return bound;
     }
@@ -337,8 +329,7 @@ private:
         bound_branches left;
         if (left_set == nullptr) left = co_await bind_stage(left_stage);
         if (left_set == nullptr && m_columns[left_stage] == nullptr && decides_filter(left_stage)) {
-            auto predict = [&] { return predict_columns(left[0], m_run->layout.sizes); };
-            m_columns[left_stage] = co_await blocking(predict);
+            m_columns[left_stage] = co_await blocking([&] { return predict_columns(left[0], m_run->layout.sizes); });
             if (m_columns[left_stage] == nullptr) left_set = co_await store(left_stage, &left);
         }
         bound_branches right;
@@ -364,8 +355,8 @@ private:
             how.right_schema = right_set->schema();
         }
 
-        auto divide = [&] { return reading(reading(bind_join(m_run->layout, left_set, right_set, how), *right_set), *left_set); };
-        bound_branch bound = co_await blocking(divide);
+        bound_branch bound =
+            co_await blocking([&] { return reading(reading(bind_join(m_run->layout, left_set, right_set, how), *right_set), *left_set); });
         bound.shuffled.push_back(left_set);
         bound.shuffled.push_back(right_set);
         co_return co_await with_steps(what, &bound, &segments);

@@ -127,7 +127,7 @@ inline task<ledger_change> record_load(execution* run, const output_request* req
         std::vector<split> splits = first_splits(run->inspected.at(scan).splits);
         std::vector<offered_file> offers;
         std::int64_t bytes = 0;
-        auto describe_files = [&] {
+        co_await blocking([&] {
             if (!file_in_output(files, request->path).empty()) {
                 change.replaces_rows = false;
                 splits.clear();
@@ -139,8 +139,7 @@ inline task<ledger_change> record_load(execution* run, const output_request* req
             }
             if (files.table_version >= 0 && !splits.empty())
                 change.added.loaded.tables[fnv1a(files.table_id)] = mark_of(files, splits.size());
-        };
-        co_await blocking(describe_files);
+        });
         if (files.table_version < 0 && bytes <= hashed_bytes_max)
             co_await hash_contents(run, &run->inspected.at(scan).input, &splits, &offers);
         for (const offered_file& each : offers) change.added.loaded.add(each.entry);

@@ -338,8 +338,7 @@ private:
             const slice_group& side = sides->at(next++);
             const schema_ptr schema = load_schema(side.schema);
             for (const slice& each : side.slices) {
-                task<std::vector<batch>> fetching = m_input.fetch_one(schema, each);
-                const std::vector<batch> batches = co_await std::move(fetching);
+                const std::vector<batch> batches = co_await m_input.fetch_one(schema, each);
                 for (const batch& rows : batches) m_operators[i]->push(rows);
             }
         }
@@ -418,8 +417,7 @@ private:
         std::vector<batch> batches = std::exchange(m_buffered, {});
         m_buffered_bytes = 0;
         if (m_has_spilled || m_input.has_read_disk) release_unused_memory();
-        task<block> storing = store_block(std::move(batches), to.order, seed, page_bytes);
-        block stored = co_await std::move(storing);
+        block stored = co_await store_block(std::move(batches), to.order, seed, page_bytes);
         stored.digest = std::exchange(m_buffered_digest, 0);
         if (to.what == sink::kind::store && !service->admit(to.set, stored.bytes(), to.resident_max)) {
             m_has_spilled = true;
@@ -455,8 +453,7 @@ COVEY_INLINE task<started_task> start_task(task_spec spec, task_feed feed, std::
     near.clear();
     const auto runner = std::make_shared<task_runner>(std::move(spec));
     started_task started;
-    task<task_output> running = runner->run(std::move(feed));
-    started.output = co_await std::move(running);
+    started.output = co_await runner->run(std::move(feed));
     if (started.output.then == task_output::state::done) co_return started;
     try {
         started.rest = co_await spawn_here<paused_task>(runner);

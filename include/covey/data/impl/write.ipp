@@ -26,18 +26,16 @@ inline task<void> write_one_file(std::shared_ptr<execution> run, std::int64_t me
     std::int64_t written = 0;
     stream<batch> from = stream_run(std::move(run));
     while (const std::optional<batch> rows = co_await from.next()) {
-        auto write = [&] {
+        co_await blocking([&] {
             if (writer == nullptr) writer = open_writer(*how, path, (*rows)->schema(), buffer_bytes);
             writer->write(*rows);
-        };
-        co_await blocking(write);
+        });
         written += (*rows)->num_rows();
     }
-    auto finish = [&] {
+    co_await blocking([&] {
         writer->finish();
         to->accept(0, path, written);
-    };
-    co_await blocking(finish);
+    });
 }
 
 struct staged_paths final : partition_consumer {
@@ -133,18 +131,16 @@ inline task<void> write_partitions(execution* run, stage* last, output_transacti
         const partition_result result = co_await last->run_partition(original, &paths, only);
         if (only == nullptr) run->record(env, result);
         const partition_errors errors = only == nullptr ? errors_of(result) : record_retry(*run, env, result, *only);
-        auto accept = [&] {
+        co_await blocking([&] {
             run->check_model_columns();
             to->set_pool_columns(run->columns_of_models->in_use());
             to->set_columns(last->schema());
             to->accept_files(paths.partition, result.files, errors);
-        };
-        co_await blocking(accept);
+        });
     };
     co_await last->for_partitions(0, count, write);
     if (finished.empty()) co_await last->find_columns();
-    auto set_columns = [&] { to->set_columns(last->schema()); };
-    co_await blocking(set_columns);
+    co_await blocking([&] { to->set_columns(last->schema()); });
     co_await run->pools.stop();
 }
 
@@ -161,13 +157,12 @@ inline task<ledger_change> write_folder(std::shared_ptr<execution> run, output_t
     environment& env = service_host::of(co_await get_context()).calls().env();
     co_await list_inputs(run.get());
     std::optional<feed_run> feed;
-    auto look_back = [&] {
+    co_await blocking([&] {
         check_own_output(*run, request->path);
         to->set_inputs(std::to_string(run->fingerprint));
         if (request->resume && !to->is_committed()) continue_write(*run, *to);
         if (request->is_feed()) feed.emplace(*run, *request, to->read_ledger(), to->has_rows());
-    };
-    co_await blocking(look_back);
+    });
     if (to->is_committed()) {
         env.log(log_level::warning, comparable_path(request->path) + " is finished, so nothing runs; set `overwrite` to compute it again");
         co_return ledger_change();
@@ -244,8 +239,7 @@ inline task<bool> try_write(plan what, output_request request, run_options optio
     const sink output{.what = sink::kind::file, .format = request.how};
     auto run = std::make_shared<execution>(here, optimize(what, output, output_name(request), &request), options, *history);
     identify(*run, request);
-    auto begin = [&request] { return begin_output(request); };
-    const std::unique_ptr<output_transaction> to = co_await blocking(begin);
+    const std::unique_ptr<output_transaction> to = co_await blocking([&request] { return begin_output(request); });
     std::exception_ptr untyped;
     try {
         if (to->is_single_file()) run = plan_stream(here, what, options, *history);
@@ -258,14 +252,13 @@ inline task<bool> try_write(plan what, output_request request, run_options optio
         } else {
             change = co_await coordinate(run, write_folder(run, to.get(), &request));
         }
-        auto commit = [&] {
+        co_await blocking([&] {
             if (to->is_single_file()) {
                 check_own_output(*run, request.path);
                 check_some_passed(*run, *to);
             }
             to->commit(change);
-        };
-        co_await blocking(commit);
+        });
         co_return true;
     } catch (const data_error& failure) {
         if (!run->columns_of_models->change().empty()) to->discard_staged();
@@ -277,15 +270,13 @@ inline task<bool> try_write(plan what, output_request request, run_options optio
         to->abort();  // here, because a cancelled coroutine cannot await the blocking pool
         throw;
     }
-    const bool has_more_types = co_await find_types(run->what, options, history);
-    if (!has_more_types) std::rethrow_exception(untyped);
+    if (!co_await find_types(run->what, options, history)) std::rethrow_exception(untyped);
     co_return false;
 }
 
 inline task<void> write_output(plan what, output_request request, run_options options) {
     const bool has_own_keys = !request.how.partition_by.empty();
-    auto adopt = [&request] { adopt_format(request); };
-    co_await blocking(adopt);
+    co_await blocking([&request] { adopt_format(request); });
     const std::vector<std::string>& keys = request.how.partition_by;
     const std::vector<sort_key> order(keys.begin(), keys.end());
     if (!keys.empty()) what = make_plan(step::operation(cluster_step{order}), {what});
