@@ -180,8 +180,7 @@ public:
     /// suffix `_right`. The rows are in no particular order. @{
     template <class U, std::convertible_to<join_key>... Keys>
     dataset<> join(const dataset<U>& right, join_kind kind, const Keys&... keys) const {
-        detail::step::operation how = detail::join_step{kind, {join_key(keys).left...}, {join_key(keys).right...}};
-        return dataset<>(detail::make_plan(std::move(how), {m_plan, right.m_plan}));
+        return join(right, kind, std::vector<join_key>{join_key(keys)...});
     }
     template <class U, std::convertible_to<join_key>... Keys>
     dataset<> join(const dataset<U>& right, const Keys&... keys) const {

@@ -3,6 +3,7 @@
 
 #include <covey/core/config.hpp>
 #include <covey/data/detail/arrow_fwd.hpp>
+#include <covey/data/detail/folds.hpp>
 #include <covey/data/error.hpp>
 
 #include <arrow/array.h>
@@ -38,6 +39,8 @@ int find_column(const arrow::Schema& schema, std::string_view name);
 int column_index(const arrow::Schema& schema, std::string_view name);
 /// Returns the indices of all columns that have one of these names, in any letter case.
 std::vector<int> columns_named(const arrow::Schema& schema, const std::vector<std::string>& names);
+/// Returns true if the list has this name, in any letter case.
+bool mentions(const std::vector<std::string>& names, std::string_view name);
 /// Returns "a: int64, b: string".
 std::string describe(const arrow::Schema& schema);
 
@@ -67,8 +70,10 @@ batch empty_batch(const schema_ptr& schema);
 array_ptr repeat(const arrow::Scalar& value, std::int64_t length);
 /// @}
 
-/// Returns the bytes that these rows occupy, not counting the rest of a sliced buffer.
+/// Returns the bytes that these rows occupy, not counting the rest of a sliced buffer. @{
 std::int64_t bytes_of(const arrow::RecordBatch& rows);
+std::int64_t bytes_of(const arrow::ArrayData& column);
+/// @}
 
 /// Converts a schema to and from Arrow's IPC form. An empty string stands for null. @{
 std::string save_schema(const schema_ptr& schema);

@@ -9,6 +9,7 @@
 #include <covey/data/detail/stages.hpp>
 #include <covey/task/async_mutex.hpp>
 
+#include <atomic>
 #include <chrono>
 #include <cstdint>
 #include <deque>
@@ -40,10 +41,7 @@ task<T> as_control(task<T> work) {
 }
 
 /// The instances of one `map_batches` class.
-struct running_pool {
-    actor_pool<model_instance> instances;
-    std::uint32_t max_instances = 0;
-};
+using running_pool = actor_pool<model_instance>;
 
 /// The pools of a plan. Thread-safe.
 class pool_set {
@@ -126,6 +124,7 @@ public:
     /// Derives the limits from the peers that are there now.
     execution(const task_context& here, physical_plan what, const run_options& options, const run_history& history);
 
+    environment& env;  ///< of the caller's peer
     const physical_plan what;
     const std::vector<member> members;
     const bool shows_progress;
@@ -149,13 +148,13 @@ public:
     const std::shared_ptr<model_columns> columns_of_models;
 
     /// Counts a partition's work. Throws data_error if too much input was skipped.
-    void record(environment& env, const partition_result& result);
+    void record(const partition_result& result);
     /// The same for another try of rows that are missing from committed output. They count against no limit.
-    void record_repeated(environment& env, partition_result result);
+    void record_repeated(partition_result result);
     /// Returns true if a user's code has skipped a row so far.
-    bool has_failed_rows();
+    bool has_failed_rows() const noexcept { return m_has_failed_rows; }
     /// Warns of what a listing has left out.
-    void record(environment& env, const listing& found);
+    void record(const listing& found);
     /// Counts the rows that were skipped in the finished partitions of a resumed write.
     void record(const skipped_counts& earlier);
     /// Returns the error of a function or source for which all rows were skipped, if the result has nothing else.
@@ -165,7 +164,7 @@ public:
     /// Throws data_error if the columns of a pool have changed after rows were passed on.
     void check_model_columns() const;
     /// Returns true, and warns, if the run has failed in one of those ways and another should begin.
-    bool should_start_again(environment& env, run_history& history);
+    bool should_start_again(run_history& history);
     void update(function_ref<void(run_statistics&)> change);
     /// Gives the statistics to the caller, once.
     void report();
@@ -179,7 +178,7 @@ private:
     std::vector<batch>* m_report_rows_to;
     std::map<std::uint32_t, std::vector<batch>> m_failed_rows;  // by operator
     std::size_t m_skipped_count = 0;
-    bool m_has_failed_rows = false;
+    std::atomic<bool> m_has_failed_rows = false;
     std::map<std::uint32_t, row_outcomes> m_outcomes;     // by operator
     std::map<std::uint32_t, std::int64_t> m_skip_limits;  // the same
     std::string m_divergence;
@@ -305,10 +304,6 @@ private:
     std::vector<block> m_current;  // without their indices
 };
 
-/// Lists the files of every source, and computes the fingerprint.
-task<void> list_inputs(execution* run);
-/// Gives each Hive key in the listings the type that the plan needs.
-task<void> choose_key_types(execution* run);
 /// Lists the inputs, starts the pools, runs the stages that the last one needs, and returns that one.
 task<std::shared_ptr<stage>> prepare_last_stage(std::shared_ptr<execution> run);
 /// Runs a stage whose sink stores its rows.

@@ -78,14 +78,4 @@ bool visit_lists(const arrow::Array& lists, Visit visit) {
 /// Returns the stable order of the rows, as 64-bit indices.
 array_ptr sort_indices(const batch& rows, const std::vector<sort_key>& keys);
 
-std::unique_ptr<batch_operator> make_aggregator(const aggregate_step& how, size_limits sizes);
-std::unique_ptr<batch_operator> make_joiner(const join_step& how, size_limits sizes);
-std::unique_ptr<batch_operator> make_sorter(const sort_step& how, size_limits sizes);
-std::unique_ptr<batch_operator> make_top_keeper(const top_step& how, size_limits sizes);
-std::unique_ptr<batch_operator> make_group_splitter(const group_step& how);
-std::unique_ptr<batch_operator> make_permuter(const permute_step& how, size_limits sizes);
-std::unique_ptr<batch_operator> make_clusterer(const cluster_step& how, size_limits sizes);
-std::unique_ptr<batch_operator> make_exploder(const explode_step& how, size_limits sizes);
-std::unique_ptr<batch_operator> make_picker(const pick_step& how);
-
 }  // namespace covey::data::detail

@@ -91,7 +91,4 @@ inline std::vector<const scan_plan*> scans_of(const physical_plan& what) {
 physical_plan optimize(const plan& what, const sink& output, const std::string& output_name, const output_request* write = nullptr);
 std::string explain(const physical_plan& what);
 
-/// Returns true if the list has this name, in any letter case.
-bool mentions(const std::vector<std::string>& names, std::string_view name);
-
 }  // namespace covey::data::detail

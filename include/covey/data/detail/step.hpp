@@ -202,4 +202,11 @@ struct step {
     std::uint32_t id = 0;  ///< its index in run_statistics::operators
 };
 
+template <class... Kinds>
+bool is_any_of(const step::operation& what) noexcept {
+    return (std::holds_alternative<Kinds>(what) || ...);
+}
+
+inline bool is_function(const step& one) noexcept { return is_any_of<function_step>(one.what); }
+
 }  // namespace covey::data::detail

@@ -3,6 +3,7 @@
 
 #include <covey/data/detail/arrow.hpp>
 
+#include <arrow/array/builder_binary.h>
 #include <arrow/buffer.h>
 #include <arrow/type_traits.h>
 #include <arrow/util/bit_util.h>
@@ -141,6 +142,15 @@ array_ptr compute_rows(const type_ptr& type, const arrow::ArrayVector& inputs, C
         to[row] = valid == nullptr || arrow::bit_util::GetBit(valid, static_cast<std::uint64_t>(row)) ? compute(row) : Stored{};
     }
     return arrow::MakeArray(arrow::ArrayData::Make(type, length, {validity, values}));
+}
+
+/// Returns a column of the texts `compute(row)`, which is null where the input is.
+template <class Builder = arrow::StringBuilder>
+array_ptr compute_texts(const arrow::Array& input, auto compute) {
+    Builder builder;
+    check(builder.Reserve(input.length()));
+    for (std::int64_t row = 0; row < input.length(); ++row) check(input.IsNull(row) ? builder.AppendNull() : builder.Append(compute(row)));
+    return value_of(builder.Finish());
 }
 
 }  // namespace covey::data::detail

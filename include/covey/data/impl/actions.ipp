@@ -22,13 +22,12 @@ task<T> coordinate(std::shared_ptr<execution> run, task<T> work) {
 // ---- counting and storing
 
 inline task<std::int64_t> count_partitions(std::shared_ptr<execution> run) {
-    environment& env = service_host::of(co_await get_context()).calls().env();
     const std::shared_ptr<stage> last = co_await prepare_last_stage(run);
     std::atomic<std::int64_t> rows{0};
     // NOLINTNEXTLINE(cppcoreguidelines-avoid-capturing-lambda-coroutines): it outlives its calls
     const auto count_one = [&](std::size_t index) -> task<void> {
         const partition_result result = co_await last->run_partition(index, nullptr);
-        run->record(env, result);
+        run->record(result);
         rows += result.rows;
     };
     co_await last->for_partitions(0, last->partitions(), count_one);
@@ -46,7 +45,7 @@ task<T> run_plan(plan what, sink::kind output, run_options options, task<T> (*wo
         try {
             co_return co_await coordinate(run, work(run));
         } catch (const data_error&) {
-            if (!run->should_start_again(service_host::of(here).calls().env(), history)) throw;
+            if (!run->should_start_again(history)) throw;
         }
     }
 }

@@ -96,13 +96,12 @@ COVEY_INLINE void block_set::release() {
 }
 
 COVEY_INLINE task<std::shared_ptr<block_set>> store_stage(std::shared_ptr<stage> from) {
-    environment& env = service_host::of(co_await get_context()).calls().env();
     std::vector<std::vector<block>> partitions(from->partitions());
     std::atomic<std::int64_t> rows{0};
     // NOLINTNEXTLINE(cppcoreguidelines-avoid-capturing-lambda-coroutines): it outlives its calls
     const auto store = [&](std::size_t index) -> task<void> {
         partition_result result = co_await from->run_partition(index, nullptr);
-        from->run().record(env, result);
+        from->run().record(result);
         rows += result.rows;
         partitions[index] = std::move(result.blocks);
     };

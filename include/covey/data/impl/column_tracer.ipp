@@ -113,9 +113,7 @@ private:
         }
         if (const auto* const filter = std::get_if<filter_step>(&what)) evaluate(filter->condition, schema);
         if (const auto* const column = std::get_if<column_step>(&what)) evaluate(column->value, schema);
-        const bool only_reorders = std::holds_alternative<sort_step>(what) || std::holds_alternative<top_step>(what) ||
-                                   std::holds_alternative<group_step>(what) || std::holds_alternative<permute_step>(what) ||
-                                   std::holds_alternative<cluster_step>(what);
+        const bool only_reorders = is_any_of<sort_step, top_step, group_step, permute_step, cluster_step>(what);
         return schema == nullptr || only_reorders ? schema : columns_after(what, schema, m_run.layout.sizes);
     }
 

@@ -24,7 +24,8 @@ COVEY_INLINE std::vector<member> members_of_program(const task_context& here) {
 }
 
 COVEY_INLINE execution::execution(const task_context& here, physical_plan planned, const run_options& options, const run_history& history)
-    : what(std::move(planned)),
+    : env(service_host::of(here).calls().env()),
+      what(std::move(planned)),
       members(members_of_program(here)),
       shows_progress(options.show_progress),
       saves_failed_rows(options.skipped_rows != nullptr),
@@ -58,7 +59,7 @@ COVEY_INLINE execution::execution(const task_context& here, physical_plan planne
     }
 }
 
-COVEY_INLINE void execution::record(environment& env, const partition_result& result) {
+COVEY_INLINE void execution::record(const partition_result& result) {
     const std::lock_guard lock(m_mutex);
     for (const operator_counts& each : result.counts) {
         if (each.id >= m_statistics.operators.size()) continue;
@@ -79,7 +80,7 @@ COVEY_INLINE void execution::record(environment& env, const partition_result& re
         skipped.push_back(each.record);
         keep_values(each);
     }
-    m_has_failed_rows = m_has_failed_rows || !result.failed.empty();
+    if (!result.failed.empty()) m_has_failed_rows = true;
     for (const bad_record& each : skipped) {
         if (++m_skipped_count > skipped_max) {
             throw data_error(bad_record{each.file, each.position, each.cause + "; the limit of 100,000 skipped records is reached"});
@@ -89,10 +90,10 @@ COVEY_INLINE void execution::record(environment& env, const partition_result& re
     }
 }
 
-COVEY_INLINE void execution::record_repeated(environment& env, partition_result result) {
+COVEY_INLINE void execution::record_repeated(partition_result result) {
     const std::vector<failed_row> failed = std::exchange(result.failed, {});
     for (operator_counts& each : result.counts) each.outcomes.skipped = 0;
-    record(env, result);
+    record(result);
     const std::lock_guard lock(m_mutex);
     for (const failed_row& each : failed) {
         if (m_report_to == nullptr) env.log(log_level::warning, "skipped again " + each.record.text());
@@ -108,14 +109,9 @@ COVEY_INLINE void execution::keep_values(const failed_row& row) {
     m_failed_rows[row.id].push_back(from_ipc(*bytes, bytes));
 }
 
-COVEY_INLINE bool execution::has_failed_rows() {
-    const std::lock_guard lock(m_mutex);
-    return m_has_failed_rows;
-}
-
-COVEY_INLINE void execution::record(environment& env, const listing& found) {
+COVEY_INLINE void execution::record(const listing& found) {
     constexpr std::size_t warnings_max = 100;
-    record(env, partition_result{.skipped = found.skipped});
+    record(partition_result{.skipped = found.skipped});
     const std::lock_guard lock(m_mutex);
     for (const bad_record& each : found.ignored) {
         m_statistics.ignored.push_back(each);
@@ -165,7 +161,7 @@ COVEY_INLINE void execution::check_model_columns() const {
         throw data_error(change + "; " + std::string(declare_columns));
 }
 
-COVEY_INLINE bool execution::should_start_again(environment& env, run_history& history) {
+COVEY_INLINE bool execution::should_start_again(run_history& history) {
     constexpr int divergences_max = 3;
     constexpr int type_changes_max = 16;
     std::string cause = columns_of_models->change();

@@ -25,7 +25,6 @@ public:
     }
     feed_run(const feed_run&) = delete;
     feed_run& operator=(const feed_run&) = delete;
-    ~feed_run() = default;
 
     /// Inspects the inputs, and leaves only the new files in the run. Throws if a file may have rows that the output has.
     task<void> review(stage_preparer* preparer) {
@@ -131,7 +130,7 @@ private:
         for (const segment& part : what.segments) {
             if (part.pool) ids.push_back(part.pool_id);
             for (const step& each : part.steps) {
-                if (std::holds_alternative<function_step>(each.what)) ids.push_back(each.id);
+                if (is_function(each)) ids.push_back(each.id);
             }
         }
         return ids;

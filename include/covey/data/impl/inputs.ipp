@@ -44,16 +44,6 @@ inline std::uint64_t fingerprint_of(const execution& run) {
     return hash;
 }
 
-COVEY_INLINE task<void> list_inputs(execution* run) {
-    co_await blocking([run] {
-        for (const scan_plan* const scan : scans_of(run->what)) run->listings[scan] = list_files(scan->from);
-    });
-    co_await choose_key_types(run);
-    if (!run->what.shape.empty()) co_await blocking([run] { run->fingerprint = fingerprint_of(*run); });
-    environment& env = service_host::of(co_await get_context()).calls().env();
-    for (const auto& each : run->listings) run->record(env, each.second);
-}
-
 inline std::int64_t divide_up(std::int64_t a, std::int64_t b) noexcept { return a / b + (a % b != 0 ? 1 : 0); }
 
 /// Returns where part `index` of `count` even parts begins.
@@ -199,12 +189,6 @@ inline void keep_best_splits(std::vector<split>& splits, std::int64_t rows) {
     std::erase_if(splits, [last = best.begin()[rows - 1]](const split& each) { return each.best && *each.best < last; });
 }
 
-inline std::int64_t total_rows(const std::vector<split>& splits) noexcept {
-    std::int64_t rows = 0;
-    for (const split& each : splits) rows += each.rows;
-    return rows;
-}
-
 /// What the later steps tell about a scan.
 struct scan_hints {
     std::vector<expression> early{};              ///< conditions from above a join that may be about this input
@@ -221,16 +205,11 @@ inline bool may_rank(const scan_plan& scan, const listing& all, const top_step* 
            scan.from.on_bad_input == bad_input::fail;
 }
 
-inline std::vector<std::uint64_t> hash_splits(const std::vector<split>& splits) {
-    std::vector<std::uint64_t> all;
-    all.reserve(splits.size());
-    for (const split& each : splits) {
-        byte_buffer bytes;
-        wire::encode(bytes, hash_file(each.file), each.file.partition_values, each.begin, each.end, each.details);
-        if (each.leading_rows) wire::encode(bytes, each.first_row, each.rows);
-        all.push_back(fnv1a(as_text(bytes.view())));
-    }
-    return all;
+inline std::uint64_t hash_split(const split& part) {
+    byte_buffer bytes;
+    wire::encode(bytes, hash_file(part.file), part.file.partition_values, part.begin, part.end, part.details);
+    if (part.leading_rows) wire::encode(bytes, part.first_row, part.rows);
+    return fnv1a(as_text(bytes.view()));
 }
 
 /// Cuts the Parquet row groups that are larger than a split. Each piece decodes the rows before it too, which bounds their number.
@@ -353,7 +332,6 @@ inline task<inspected_scan> inspect_scan(execution* run, const branch* what, sca
     inspection found = co_await inspect_listing(run, split_bytes, &shared.from, &all, &filter, &order);
     if (const auto earlier = run->earlier_columns.find(scan); earlier != run->earlier_columns.end() && !earlier->second.empty())
         found.schemas.emplace(found.schemas.begin(), "the files that were appended", earlier->second);
-    environment& env = service_host::of(co_await get_context()).calls().env();
     check_headers(scan->from, all, found.schemas);
     if (all.format == file_format::json_lines && !is_schema_known) co_await infer_whole_json(run, &shared.from, &all, &found);
     if (all.format == file_format::csv && !is_schema_known) co_await infer_whole_csv(run, &shared.from, &scan->columns, &found);
@@ -373,7 +351,7 @@ inline task<inspected_scan> inspect_scan(execution* run, const branch* what, sca
     const auto was_misapplied = [&](const expression& each) { return has_columns_of(*known, each) && !has_columns_of(*schema, each); };
     if (std::erase_if(early, was_misapplied) != 0) co_return co_await inspect_scan(run, what, hints);
     check_marks(*run, *what, *columns.marked);
-    for (const auto& each : found.notes) env.log(log_level::warning, each.second.text());
+    for (const auto& each : found.notes) run->env.log(log_level::warning, each.second.text());
     shared.schema = save_schema(schema);
     for (const std::string& name : scan->columns.required) column_index(*schema, name);
     shared.columns = wanted_columns(*schema, scan->columns);
@@ -391,11 +369,11 @@ inline task<inspected_scan> inspect_scan(execution* run, const branch* what, sca
         inspection pruned = co_await inspect_listing(run, split_bytes, &plain, &remaining, &filter, &order);
         if (order) keep_best_splits(pruned.splits, hints->top->rows);
         // A split for each row group costs more than it saves, unless many are left out.
-        if (!order || 4 * total_rows(pruned.splits) <= 3 * total_rows(found.splits)) found.splits = std::move(pruned.splits);
+        if (!order || 4 * sum_of(pruned.splits, &split::rows) <= 3 * sum_of(found.splits, &split::rows))
+            found.splits = std::move(pruned.splits);
         std::ranges::move(pruned.skipped, std::back_inserter(found.skipped));
     }
-    const partition_result skipped_files{.skipped = std::move(found.skipped)};
-    run->record(env, skipped_files);
+    run->record(partition_result{.skipped = std::move(found.skipped)});
     co_return inspected_scan{std::move(shared), std::move(found.splits), split_bytes, filter ? conjuncts_of(*filter).size() : 0,
                              save_schema(columns.of_files)};
 }
@@ -406,28 +384,25 @@ inline bound_branch bind_scan(const execution& run, const scan_plan& scan, inspe
     if (run.parts && hints.is_resumed_work && is_parquet)
         splits = cut_row_groups(std::move(splits), found.split_bytes, hints.batch_size != 0);
     const schema_ptr schema = load_schema(found.input.schema);
-    arrow::FieldVector fields;
-    for (const int index : found.input.columns) fields.push_back(schema->field(index));
+    const arrow::FieldVector fields = vector_of(found.input.columns, [&schema](int index) { return schema->field(index); });
     bound_branch bound{.schema = save_schema(arrow::schema(fields)), .conditions = found.conditions};
     constexpr std::int64_t cost_of_opening = 4 << 10;
     constexpr std::int64_t guessed_row_bytes = 256;
     std::vector<std::int64_t> sizes;
     sizes.reserve(splits.size());
-    std::int64_t rows = 0;
     for (const split& each : splits) {
-        rows += std::min<std::int64_t>(each.rows >= 0 ? each.rows : each.bytes / guessed_row_bytes, INT32_MAX);
+        bound.rows += std::min<std::int64_t>(each.rows >= 0 ? each.rows : each.bytes / guessed_row_bytes, INT32_MAX);
         const std::int64_t wanted_bytes = each.bytes / std::max(schema->num_fields(), 1) * std::ssize(fields);
         bound.bytes += wanted_bytes;
         sizes.push_back((hints.prefers_few_tasks && is_parquet ? wanted_bytes : each.bytes) + cost_of_opening);
     }
-    bound.rows = rows;
-    const std::int64_t share = std::reduce(sizes.begin(), sizes.end()) / pool_partitions(run.layout, rows, hints.batch_size);
+    const std::int64_t share = std::reduce(sizes.begin(), sizes.end()) / pool_partitions(run.layout, bound.rows, hints.batch_size);
     const std::int64_t size_max = std::min(share, 4 * run.layout.sizes.block);
     std::vector<std::size_t> ends = hints.prefers_few_tasks ? plan_equal_tasks(sizes, run.layout.workers, 8 * run.layout.sizes.block)
                                                             : plan_tasks(sizes, run.layout.workers, size_max);
     if (run.parts) {
         const std::uint64_t context = hash_combine(hash_options(found.input.from), fnv1a(bound.schema));
-        arrangement arranged = run.parts->arrange(scan.id, context, hash_splits(splits), found.split_bytes, ends);
+        arrangement arranged = run.parts->arrange(scan.id, context, vector_of(splits, hash_split), found.split_bytes, ends);
         ends = std::move(arranged.ends);
         bound.parts = std::move(arranged.names);
     }

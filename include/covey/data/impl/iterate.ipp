@@ -106,13 +106,12 @@ private:
 };
 
 inline task<std::string> fill_queue(std::shared_ptr<execution> run, ordered_queue* queue) {
-    environment& env = service_host::of(co_await get_context()).calls().env();
     const std::shared_ptr<stage> last = co_await prepare_last_stage(run);
     // NOLINTNEXTLINE(cppcoreguidelines-avoid-capturing-lambda-coroutines): it outlives its calls
     const auto produce = [&](std::size_t index) -> task<void> {
         co_await queue->wait_for_space(index);
         const partition_result result = co_await last->run_partition(index, queue);
-        run->record(env, result);
+        run->record(result);
         queue->end_partition(index);
     };
     co_await last->for_partitions(0, last->partitions(), produce);
@@ -175,7 +174,7 @@ COVEY_INLINE stream<batch> stream_rows(plan what, run_options options) {
             }
             co_return;
         } catch (const data_error& failure) {
-            if (!has_yielded && run->should_start_again(service_host::of(here).calls().env(), history)) continue;
+            if (!has_yielded && run->should_start_again(history)) continue;
             const std::string change = run->columns_of_models->change();
             if (change.empty() || !failure.where().file.empty()) throw;
             throw data_error(failure.what() + ("; before that, " + change + ", so ").append(declare_columns));
@@ -212,7 +211,7 @@ COVEY_INLINE task<batch> collect_rows(plan what, run_options options) {
             while (const std::optional<batch> rows = co_await from.next()) all.push_back(*rows);
             co_return concatenate(all);
         } catch (const data_error&) {
-            if (!run->should_start_again(service_host::of(here).calls().env(), history)) throw;
+            if (!run->should_start_again(history)) throw;
         }
     }
 }

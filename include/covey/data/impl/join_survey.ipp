@@ -254,10 +254,8 @@ inline task<std::vector<expression>> read_key_sets(const slice_group* rows, cons
             for (const auto& entry : *columns) values[entry.first].push_back(some->column(entry.second));
         }
     }
-    std::vector<expression> sets;
-    sets.reserve(columns->size());
-    for (const auto& entry : *columns) sets.push_back(key_set_of(values[entry.first], std::min(sizes.batch_bytes(), set_bytes_max)));
-    co_return sets;
+    const std::int64_t bytes_max = std::min(sizes.batch_bytes(), set_bytes_max);
+    co_return vector_of(*columns, [&](const auto& entry) { return key_set_of(values[entry.first], bytes_max); });
 }
 
 /// Filters the other side of a join by the keys of one that has run. Recomputes the blocks that are lost meanwhile.

@@ -1,6 +1,7 @@
 // Builds and validates the logical plan.
 #pragma once
 
+#include <covey/data/detail/arrow.hpp>
 #include <covey/data/detail/stages.hpp>
 
 #include <algorithm>
@@ -51,8 +52,7 @@ COVEY_INLINE plan make_plan(node::operation what, std::vector<plan> inputs, std:
         require(even->partitions > 0 && even->partitions <= partitions_max, "repartition needs a number from 1 to 1,000,000");
     }
     if (const auto* const memory = std::get_if<memory_node>(&what)) {
-        const std::vector<batch>& all = memory->batches;
-        require(!all.empty() && std::find(all.begin(), all.end(), nullptr) == all.end(),
+        require(!memory->batches.empty() && !std::ranges::contains(memory->batches, nullptr),
                 "from_batches needs at least one batch, and no null");
     }
     if (const auto* const pool = std::get_if<pool_node>(&what)) {
@@ -93,8 +93,11 @@ COVEY_INLINE plan retrying_errors(const plan& what, int retries, duration first_
     return std::make_shared<const node>(std::move(last));
 }
 
-inline bool draws_numbers(const expression& formula) {
-    return std::ranges::any_of(formula.terms(), [](const term& each) {
+inline bool draws_numbers(const step::operation& what) {
+    const auto* const filter = std::get_if<filter_step>(&what);
+    const auto* const column = std::get_if<column_step>(&what);
+    if (filter == nullptr && column == nullptr) return false;
+    return std::ranges::any_of((filter != nullptr ? filter->condition : column->value).terms(), [](const term& each) {
         return each.what == term::kind::call && std::get<std::string>(each.value).starts_with("random");
     });
 }
@@ -104,17 +107,13 @@ inline user_code code_of(const node& what) {
     for (const plan& input : what.inputs) all.add(code_of(*input));
     const auto* const operation = std::get_if<step::operation>(&what.what);
     if (const auto* const function = std::get_if<function_step>(operation)) all.add(function->code);
-    if (const auto* const filter = std::get_if<filter_step>(operation)) all.add({.is_called = draws_numbers(filter->condition)});
-    if (const auto* const column = std::get_if<column_step>(operation)) all.add({.is_called = draws_numbers(column->value)});
+    if (operation != nullptr) all.add({.is_called = draws_numbers(*operation)});
     if (const auto* const pool = std::get_if<pool_node>(&what.what)) all.add(pool->code);
     if (const auto* const stored = std::get_if<stored_node>(&what.what)) all.add(stored->code);
     return all;
 }
 
-inline bool calls_user(const branch& what) {
-    const auto is_function = [](const step& each) { return std::holds_alternative<function_step>(each.what); };
-    return what.segments.size() > 1 || std::ranges::any_of(what.segments[0].steps, is_function);
-}
+inline bool calls_user(const branch& what) { return what.segments.size() > 1 || std::ranges::any_of(what.segments[0].steps, is_function); }
 
 inline column_demand columns_of(const column_type& type) {
     if (type.children.empty() || type.is_scalar_row) return {};

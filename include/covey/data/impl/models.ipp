@@ -75,12 +75,11 @@ COVEY_INLINE task<model_instance::call_result> model_instance::call_model(contex
 
 /// For a batch that keeps losing the model. Returns the failure of the run, which names the first row that does so alone.
 COVEY_INLINE task<task_output> model_instance::find_fatal_row(context* about, batch rows, std::string loss) {
-    const error_policy no_retries;
     task_output output;
     for (std::int64_t row = 0; row < rows->num_rows(); ++row) {
         if (about->stop_token().stop_requested()) throw stopped{};
         const batch one = slice_rows(rows, row, 1);
-        const call_result alone = co_await call_model(about, one, no_retries, 1);
+        const call_result alone = co_await call_model(about, one, error_policy(), 1);
         if (alone.loss.empty()) continue;
         output.culprit =
             first_row_of(one, "the batch with this row " + loss + "; so does the row alone, which `skip_errors` would leave out");

@@ -101,8 +101,7 @@ public:
             if (returned.schema.empty()) {
                 const std::shared_ptr<running_pool> pool = co_await m_stage.run().pools.get(part.pool_id);
                 const slice_group no_rows{schema};
-                returned =
-                    co_await pool->instances.call_with<&model_instance::run>({.idempotent = true}, no_rows, sizes, part.pool->on_error);
+                returned = co_await pool->call_with<&model_instance::run>({.idempotent = true}, no_rows, sizes, part.pool->on_error);
             }
             task_spec spec{
                 .input_id = not_counted, .steps = part.steps, .output = {.what = sink::kind::count, .id = not_counted}, .sizes = sizes};
@@ -197,8 +196,7 @@ private:
         m_result.skipped.insert(m_result.skipped.end(), output.skipped.begin(), output.skipped.end());
         m_result.failed.insert(m_result.failed.end(), output.failed.begin(), output.failed.end());
         for (const operator_counts& each : output.counts) {
-            auto at =
-                std::find_if(m_result.counts.begin(), m_result.counts.end(), [&each](const auto& known) { return known.id == each.id; });
+            auto at = std::ranges::find(m_result.counts, each.id, &operator_counts::id);
             if (at == m_result.counts.end()) at = m_result.counts.insert(at, operator_counts{each.id});
             *at = {each.id, at->rows + each.rows, at->bytes + each.bytes, at->busy + each.busy, at->outcomes};
             at->outcomes.add(each.outcomes);
@@ -353,7 +351,7 @@ private:
             std::vector<task<task_output>> requests;
             for (; at < input->rows() && std::ssize(requests) < requests_max; at += step) {
                 const slice_group rows{*schema, {input->slice_of(at, std::min(at + step, input->rows()))}};
-                requests.push_back(unless_failed(state.pool->instances.call_with<&model_instance::run>({}, rows, sizes, on_error)));
+                requests.push_back(unless_failed(state.pool->call_with<&model_instance::run>({}, rows, sizes, on_error)));
             }
             std::vector<task_output> outputs;
             std::shared_ptr<task_output> failure;

@@ -14,10 +14,6 @@
 
 namespace covey::data::detail {
 
-COVEY_INLINE bool mentions(const std::vector<std::string>& names, std::string_view name) {
-    return std::ranges::any_of(names, [name](const std::string& each) { return arrow::internal::AsciiEqualsCaseInsensitive(each, name); });
-}
-
 inline std::string listed(const std::vector<std::string>& names) { return arrow::internal::JoinStrings(names, ", "); }
 
 inline column_demand also(column_demand demand, const std::vector<std::string>& names) {

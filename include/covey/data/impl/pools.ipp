@@ -1,6 +1,7 @@
 #pragma once
 
 #include <covey/data/detail/execution.hpp>
+#include <covey/data/detail/folds.hpp>
 
 #include <algorithm>
 #include <charconv>
@@ -86,9 +87,7 @@ COVEY_INLINE pool_set::pool_set(const physical_plan& what, const std::vector<mem
         }
     }
     // The pools with the most specific needs are placed first.
-    std::vector<std::pair<std::uint32_t, entry*>> order;
-    order.reserve(m_pools.size());
-    for (auto& [id, pool] : m_pools) order.emplace_back(id, &pool);
+    auto order = vector_of(m_pools, [](const auto& each) { return std::pair(each.first, &each.second); });
     const auto size_of = [](const pool_node& pool) {
         return std::tuple(!pool.where.empty(), !pool.resources.empty(), pool.options.gpus, pool.options.cores, pool.options.memory_mib);
     };
@@ -105,8 +104,7 @@ COVEY_INLINE pool_set::pool_set(const physical_plan& what, const std::vector<mem
         }
     }
     constexpr std::uint32_t instances_max = 4096;
-    std::uint32_t workers = 0;
-    for (const member& each : members) workers += each.threads();
+    const std::uint32_t workers = sum_of(members, [](const member& each) -> std::uint32_t { return each.threads(); });
     for (bool has_grown = true; std::exchange(has_grown, false);) {
         for (auto& [id, pool] : m_pools) {
             const bool is_limited_by_gpus = pool.what->options.gpus > 0;
@@ -125,7 +123,7 @@ COVEY_INLINE task<void> pool_set::start() {
 
 COVEY_INLINE task<void> pool_set::stop() {
     const std::vector<std::shared_ptr<running_pool>> all = std::exchange(m_kept, {});
-    for (const std::shared_ptr<running_pool>& pool : all) co_await pool->instances.stop();
+    for (const std::shared_ptr<running_pool>& pool : all) co_await pool->stop();
 }
 
 COVEY_INLINE task<std::shared_ptr<running_pool>> pool_set::get(std::uint32_t id) {
@@ -141,10 +139,8 @@ COVEY_INLINE task<std::shared_ptr<running_pool>> pool_set::get(std::uint32_t id)
                                      .memory_mib = what.options.memory_mib,
                                      .resources = what.resources,
                                      .where = what.where};
-    auto running = std::make_shared<running_pool>();
-    running->instances =
-        co_await spawn_pool<model_instance>(options, what.make, what.arguments, what.options.batch_size, what.options.cores);
-    running->max_instances = pool.max_instances;
+    auto running = std::make_shared<running_pool>(
+        co_await spawn_pool<model_instance>(options, what.make, what.arguments, what.options.batch_size, what.options.cores));
     pool.running = running;
     co_return running;
 }

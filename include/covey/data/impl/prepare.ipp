@@ -27,8 +27,7 @@ inline const top_step* top_of_input(const branch& what) {
     if (found == steps.end()) return nullptr;
     const auto& top = std::get<top_step>(found->what);
     const auto keeps_rows = [&top](const step& each) {
-        return !std::holds_alternative<filter_step>(each.what) && !std::holds_alternative<function_step>(each.what) &&
-               passes_through(each.what, {top.keys[0].column});
+        return !is_any_of<filter_step, function_step>(each.what) && passes_through(each.what, {top.keys[0].column});
     };
     return std::all_of(steps.begin(), found, keeps_rows) ? &top : nullptr;
 }
@@ -56,21 +55,13 @@ inline schema_ptr predict_columns(const bound_branch& what, size_limits sizes) {
     return schema;
 }
 
-inline std::int64_t input_bytes(const bound_branches& all) noexcept {
-    std::int64_t bytes = 0;
-    for (const bound_branch& each : all) bytes += each.bytes;
-    return bytes;
-}
+inline std::int64_t input_bytes(const bound_branches& all) noexcept { return sum_of(all, &bound_branch::bytes); }
 
 /// Guesses that each condition halves the rows. That counts only between large inputs, because a wrong guess would cost a broadcast.
 inline bool is_right_smaller(const bound_branches& left, const bound_branches& right, size_limits sizes) noexcept {
-    const auto filtered_bytes = [](const bound_branches& all) {
-        std::int64_t bytes = 0;
-        for (const bound_branch& each : all) bytes += each.bytes >> std::min<std::size_t>(each.conditions, 8);
-        return bytes;
-    };
+    const auto filtered_bytes = [](const bound_branch& each) { return each.bytes >> std::min<std::size_t>(each.conditions, 8); };
     if (std::min(input_bytes(left), input_bytes(right)) <= sizes.block / 2) return input_bytes(right) <= input_bytes(left);
-    return filtered_bytes(right) <= filtered_bytes(left);
+    return sum_of(right, filtered_bytes) <= sum_of(left, filtered_bytes);
 }
 
 /// Returns true if it is cheaper to give all of `side` to each task of `probe` than to shuffle that, and those tasks can hold it.
@@ -78,8 +69,7 @@ inline bool suits_broadcast(const block_set& side, const bound_branches& probe, 
     const std::int64_t bytes = total_bytes(side.blocks());
     std::int64_t tasks = 0;
     for (const bound_branch& each : probe) {
-        std::int64_t held = bytes;
-        for (const std::shared_ptr<block_set>& other : each.broadcast) held += total_bytes(other->blocks());
+        const std::int64_t held = bytes + sum_of(each.broadcast, [](const auto& other) { return total_bytes(other->blocks()); });
         if (each.segments.size() > 1 || held > layout.sizes.block) return false;
         tasks += static_cast<std::int64_t>(each.partitions);
     }
@@ -101,8 +91,8 @@ inline std::uint64_t hash_layout(const block_set& set) {
 
 class stage_preparer {
 public:
-    stage_preparer(std::shared_ptr<execution> run, environment& env)
-        : m_run(std::move(run)), m_env(env), m_columns(m_run->what.stages.size()), m_hashes(m_columns.size()) {}
+    explicit stage_preparer(std::shared_ptr<execution> run)
+        : m_run(std::move(run)), m_columns(m_run->what.stages.size()), m_hashes(m_columns.size()) {}
 
     /// Binds the sources of a plan with a join before anything runs. A mistake in the plan is left to the run.
     task<void> survey() {
@@ -150,7 +140,7 @@ public:
     }
 
     std::shared_ptr<stage> make_stage(std::size_t number, bound_branches branches) {
-        return std::make_shared<stage>(m_run, number, std::move(branches), m_env.random());
+        return std::make_shared<stage>(m_run, number, std::move(branches), m_run->env.random());
     }
 
 private:
@@ -379,12 +369,21 @@ private:
     }
 
     const std::shared_ptr<execution> m_run;
-    environment& m_env;
     std::vector<schema_ptr> m_columns;                // of each stage's output, once known
     std::vector<std::uint64_t> m_hashes;              // of each stage's output, in a resumable write
     std::map<const branch*, bound_branch> m_sources;  // that the survey has bound, until their stage takes them
     std::optional<join_survey> m_survey;
 };
+
+/// Lists the files of every source, gives each Hive key the type that the plan needs, and computes the fingerprint.
+inline task<void> list_inputs(execution* run) {
+    co_await blocking([run] {
+        for (const scan_plan* const scan : scans_of(run->what)) run->listings[scan] = list_files(scan->from);
+    });
+    co_await key_chooser(run).run();
+    if (!run->what.shape.empty()) co_await blocking([run] { run->fingerprint = fingerprint_of(*run); });
+    for (const auto& each : run->listings) run->record(each.second);
+}
 
 /// Starts the pools, and runs the stages that the last one needs.
 inline task<bound_branches> bind_last_stage(execution* run, stage_preparer* preparer) {
@@ -395,7 +394,7 @@ inline task<bound_branches> bind_last_stage(execution* run, stage_preparer* prep
 
 COVEY_INLINE task<std::shared_ptr<stage>> prepare_last_stage(std::shared_ptr<execution> run) {
     co_await list_inputs(run.get());
-    stage_preparer preparer(run, service_host::of(co_await get_context()).calls().env());
+    stage_preparer preparer(run);
     bound_branches branches = co_await bind_last_stage(run.get(), &preparer);
     co_return preparer.make_stage(run->what.stages.size() - 1, std::move(branches));
 }

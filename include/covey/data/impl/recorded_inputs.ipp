@@ -39,7 +39,7 @@ private:
 
     static bool mixes(const step& each) {
         const auto* const join = std::get_if<join_step>(&each.what);
-        return std::holds_alternative<aggregate_step>(each.what) || std::holds_alternative<group_step>(each.what) ||
+        return is_any_of<aggregate_step, group_step>(each.what) ||
                (join != nullptr && (join->kind == join_kind::right || join->kind == join_kind::full));
     }
 };

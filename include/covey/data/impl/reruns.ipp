@@ -26,10 +26,7 @@ struct restart_point {
 
 /// Returns true if the step holds no rows back.
 inline bool works_by_row(const step& one) {
-    const auto is_any = [&one]<class... Kinds>(std::type_identity<Kinds>...) { return (std::holds_alternative<Kinds>(one.what) || ...); };
-    return is_any(std::type_identity<function_step>(), std::type_identity<filter_step>(), std::type_identity<column_step>(),
-                  std::type_identity<select_step>(), std::type_identity<drop_step>(), std::type_identity<rename_step>(),
-                  std::type_identity<conform_step>(), std::type_identity<explode_step>());
+    return is_any_of<function_step, filter_step, column_step, select_step, drop_step, rename_step, conform_step, explode_step>(one.what);
 }
 
 /// That is the first pool, whose input is compared by its digests, or else the first function, if its input cannot vary.
@@ -41,12 +38,8 @@ inline std::optional<restart_point> find_restart_point(const std::vector<segment
         return restart_point{segments[1].pool_id};
     }
     const std::vector<step>& steps = segments[0].steps;
-    const auto first = std::ranges::find_if(steps, [](const step& each) { return std::holds_alternative<function_step>(each.what); });
-    const auto is_random = [](const step& each) {
-        const auto* const filter = std::get_if<filter_step>(&each.what);
-        const auto* const column = std::get_if<column_step>(&each.what);
-        return (filter != nullptr && draws_numbers(filter->condition)) || (column != nullptr && draws_numbers(column->value));
-    };
+    const auto first = std::ranges::find_if(steps, is_function);
+    const auto is_random = [](const step& each) { return draws_numbers(each.what); };
     if (first == steps.end() || std::any_of(steps.begin(), first, is_random) || !std::all_of(first, steps.end(), works_by_row))
         return std::nullopt;
     return restart_point{first->id, static_cast<std::uint64_t>(first - steps.begin())};

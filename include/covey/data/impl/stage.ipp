@@ -27,9 +27,7 @@ COVEY_INLINE task<void> for_each_index(std::size_t begin, std::size_t end, std::
 /// Where a partition runs that may have crashed its process, so that it cannot take the caller with it.
 inline std::vector<peer_id> other_peers(const task_context& here) {
     const std::vector<member> all = members_of_program(here);
-    std::vector<peer_id> others;
-    for (std::size_t i = 1; i < all.size(); ++i) others.push_back(all[i].id());
-    return others;
+    return vector_of(std::span(all).subspan(std::min<std::size_t>(all.size(), 1)), [](const member& each) { return each.id(); });
 }
 
 COVEY_INLINE stage::stage(std::shared_ptr<execution> run, std::size_t number, std::vector<bound_branch> branches, std::uint64_t set_id)
@@ -39,11 +37,7 @@ COVEY_INLINE stage::stage(std::shared_ptr<execution> run, std::size_t number, st
     m_output.resident_max = m_run->budget / 6;  // a join has two inputs and an output, and the tasks need the other half
 }
 
-COVEY_INLINE std::size_t stage::partitions() const noexcept {
-    std::size_t count = 0;
-    for (const bound_branch& each : m_branches) count += each.partitions;
-    return count;
-}
+COVEY_INLINE std::size_t stage::partitions() const noexcept { return sum_of(m_branches, &bound_branch::partitions); }
 
 COVEY_INLINE std::string stage::schema() const {
     const std::lock_guard lock(m_mutex);

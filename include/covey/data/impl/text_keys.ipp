@@ -71,10 +71,9 @@ public:
         constexpr std::array<std::size_t, 2> sample_sizes{16, SIZE_MAX};  // a few files nearly always show the columns
         if (m_names.empty()) co_return;
         std::optional<unsigned> choice;
-        auto search = [&] { choice = best_choice(); };
         for (const std::size_t files_max : sample_sizes) {
             for (const auto& entry : m_run.listings) co_await inspect(entry.first, files_max);
-            co_await blocking(search);
+            choice = co_await blocking([this] { return best_choice(); });
             if (choice) break;
         }
         m_run.plain_keys = names_in(choice.value_or(0));
@@ -117,9 +116,7 @@ private:
         const listing& all = m_run.listings.at(&scan);
         const schema_ptr schema =
             source_schema(scan.from, {all.format, {}, all.schema, with_plain_keys(all, plain_keys)}, m_schemas[&scan]);
-        arrow::FieldVector fields;
-        for (const int index : wanted_columns(*schema, scan.columns)) fields.push_back(schema->field(index));
-        return arrow::schema(std::move(fields));
+        return arrow::schema(vector_of(wanted_columns(*schema, scan.columns), [&schema](int index) { return schema->field(index); }));
     }
 
     /// Returns the keys to leave plain: as few as give the fewest doubts.
@@ -148,10 +145,5 @@ private:
     std::vector<std::string> m_names;  // of the keys that have two possible types
     std::map<const scan_plan*, decltype(inspection::schemas)> m_schemas;
 };
-
-COVEY_INLINE task<void> choose_key_types(execution* run) {
-    key_chooser chooser(run);
-    co_await chooser.run();
-}
 
 }  // namespace covey::data::detail

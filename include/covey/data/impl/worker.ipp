@@ -186,7 +186,6 @@ private:
     std::int64_t scan_batch_bytes() const {
         constexpr std::int64_t column_bytes = 128 << 10;
         const scan_input& scan = *m_spec.scan;
-        const auto is_function = [](const step& each) { return std::holds_alternative<function_step>(each.what); };
         const auto is_local = [](const split& each) { return each.file.path.starts_with('/'); };
         const bool prefers_small = scan.format == file_format::parquet && m_spec.output.order.what == ordering::kind::hash &&
                                    std::ranges::none_of(m_spec.steps, is_function) && std::ranges::all_of(scan.splits, is_local);
@@ -414,10 +413,9 @@ private:
         const std::int64_t page_bytes =
             to.order.what == ordering::kind::none ? std::min(m_spec.sizes.batch_bytes(), m_buffered_bytes) : shuffle_page_bytes;
         const std::uint64_t seed = hash_combine(hash_combine(0, m_spec.partition), static_cast<std::uint64_t>(m_rows));
-        std::vector<batch> batches = std::exchange(m_buffered, {});
         m_buffered_bytes = 0;
         if (m_has_spilled || m_input.has_read_disk) release_unused_memory();
-        block stored = co_await store_block(std::move(batches), to.order, seed, page_bytes);
+        block stored = co_await store_block(std::exchange(m_buffered, {}), to.order, seed, page_bytes);
         stored.digest = std::exchange(m_buffered_digest, 0);
         if (to.what == sink::kind::store && !service->admit(to.set, stored.bytes(), to.resident_max)) {
             m_has_spilled = true;

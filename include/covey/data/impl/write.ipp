@@ -77,7 +77,7 @@ inline partition_errors errors_of(const partition_result& result) {
 
 /// Counts a retry, without what the steps before its operator have skipped, for which the original partition has accounted. The rows that
 /// those have not given again stay failed.
-inline partition_errors record_retry(execution& run, environment& env, partition_result result, const retried_rows& only) {
+inline partition_errors record_retry(execution& run, partition_result result, const retried_rows& only) {
     if (result.failed.size() > skipped_max) {  // a task lists no more, so some that are still missing would count as written
         const auto first = std::ranges::find_if(result.failed, [](const failed_row& each) { return each.id != not_counted; });
         bad_record cause = first == result.failed.end() ? bad_record() : first->record;
@@ -96,23 +96,22 @@ inline partition_errors record_retry(execution& run, environment& env, partition
     partition_errors errors = errors_of(result);
     errors.is_total = errors.is_total || absent.size() == only.hashes.size();
     if (!absent.empty()) {
-        env.log(log_level::warning, "the output lacks " + std::to_string(absent.size()) +
-                                        " rows that have failed in an earlier run, because the steps before \"" +
-                                        run.what.operators[only.id].name +
-                                        "\" have not given them again; run again, or write with `overwrite` to compute all rows");
+        run.env.log(log_level::warning, "the output lacks " + std::to_string(absent.size()) +
+                                            " rows that have failed in an earlier run, because the steps before \"" +
+                                            run.what.operators[only.id].name +
+                                            "\" have not given them again; run again, or write with `overwrite` to compute all rows");
         std::ranges::copy(absent, std::back_inserter(errors.failed[only.id]));
     }
     if (only.is_committed) {
-        run.record_repeated(env, std::move(result));
+        run.record_repeated(std::move(result));
     } else {
-        run.record(env, result);
+        run.record(result);
     }
     return errors;
 }
 
 /// `retries` are the partitions of the stage that compute only some of their rows.
 inline task<void> write_partitions(execution* run, stage* last, output_transaction* to, std::map<std::size_t, retried_rows> retries) {
-    environment& env = service_host::of(co_await get_context()).calls().env();
     const std::map<std::size_t, std::int64_t> finished = to->finished();
     run->record(to->skipped_earlier());
     run->columns_of_models->prefer(to->pool_columns());
@@ -129,8 +128,8 @@ inline task<void> write_partitions(execution* run, stage* last, output_transacti
         staged_paths paths(to, only == nullptr ? index : only->partition);
         const std::size_t original = only == nullptr ? index : only->original;
         const partition_result result = co_await last->run_partition(original, &paths, only);
-        if (only == nullptr) run->record(env, result);
-        const partition_errors errors = only == nullptr ? errors_of(result) : record_retry(*run, env, result, *only);
+        if (only == nullptr) run->record(result);
+        const partition_errors errors = only == nullptr ? errors_of(result) : record_retry(*run, result, *only);
         co_await blocking([&] {
             run->check_model_columns();
             to->set_pool_columns(run->columns_of_models->in_use());
@@ -154,7 +153,6 @@ inline void check_some_passed(execution& run, output_transaction& to) {
 
 /// Stages the files of a folder or table, and returns what their commit adds to its ledger.
 inline task<ledger_change> write_folder(std::shared_ptr<execution> run, output_transaction* to, const output_request* request) {
-    environment& env = service_host::of(co_await get_context()).calls().env();
     co_await list_inputs(run.get());
     std::optional<feed_run> feed;
     co_await blocking([&] {
@@ -164,10 +162,11 @@ inline task<ledger_change> write_folder(std::shared_ptr<execution> run, output_t
         if (request->is_feed()) feed.emplace(*run, *request, to->read_ledger(), to->has_rows());
     });
     if (to->is_committed()) {
-        env.log(log_level::warning, comparable_path(request->path) + " is finished, so nothing runs; set `overwrite` to compute it again");
+        run->env.log(log_level::warning,
+                     comparable_path(request->path) + " is finished, so nothing runs; set `overwrite` to compute it again");
         co_return ledger_change();
     }
-    stage_preparer preparer(run, env);
+    stage_preparer preparer(run);
     if (feed) co_await feed->review(&preparer);
     const bool has_work = !feed || feed->has_work();
     bound_branches branches;
@@ -226,7 +225,7 @@ inline task<bool> find_types(physical_plan what, run_options options, run_histor
     try {
         co_await coordinate(run, count_partitions(run));
     } catch (const data_error&) {
-        if (!run->should_start_again(service_host::of(here).calls().env(), *history)) throw;
+        if (!run->should_start_again(*history)) throw;
         co_return true;
     }
     co_return false;
@@ -235,7 +234,6 @@ inline task<bool> find_types(physical_plan what, run_options options, run_histor
 /// Returns false if it must start again.
 inline task<bool> try_write(plan what, output_request request, run_options options, run_history* history) {
     const task_context& here = co_await get_context();
-    environment& env = service_host::of(here).calls().env();
     const sink output{.what = sink::kind::file, .format = request.how};
     auto run = std::make_shared<execution>(here, optimize(what, output, output_name(request), &request), options, *history);
     identify(*run, request);
@@ -263,7 +261,7 @@ inline task<bool> try_write(plan what, output_request request, run_options optio
     } catch (const data_error& failure) {
         if (!run->columns_of_models->change().empty()) to->discard_staged();
         to->abort();
-        if (run->should_start_again(env, *history)) co_return false;
+        if (run->should_start_again(*history)) co_return false;
         if (dynamic_cast<const untyped_column*>(&failure) == nullptr || !run->columns_of_models->has_untyped()) throw;
         untyped = std::current_exception();
     } catch (...) {

@@ -9,6 +9,7 @@
 #include <arrow/compute/function.h>
 #include <arrow/compute/kernel.h>
 #include <arrow/compute/registry.h>
+#include <arrow/util/bitmap_builders.h>
 
 #include <array>
 #include <bit>
@@ -170,12 +171,8 @@ protected:
 
     template <class Stored, class Get>
     array_ptr results(const type_ptr& type, Get get) const {
-        const std::int64_t groups = std::ssize(m_states);
-        const std::shared_ptr<arrow::Buffer> validity = value_of(arrow::AllocateEmptyBitmap(groups));
-        for (std::size_t i = 0; i < m_states.size(); ++i) {
-            arrow::bit_util::SetBitTo(validity->mutable_data(), static_cast<std::int64_t>(i), m_has_value[i] != 0);
-        }
-        const auto nulls = std::make_shared<arrow::BooleanArray>(groups, validity, validity);
+        const std::shared_ptr<arrow::Buffer> validity = value_of(arrow::internal::BytesToBits(m_has_value));
+        const auto nulls = std::make_shared<arrow::BooleanArray>(std::ssize(m_states), validity, validity);
         return compute_rows<Stored>(type, {nulls}, [&](std::int64_t group) { return get(m_states[static_cast<std::size_t>(group)]); });
     }
 

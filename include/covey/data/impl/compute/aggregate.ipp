@@ -228,9 +228,4 @@ private:
     std::int64_t m_step = 1;
 };
 
-COVEY_INLINE std::unique_ptr<batch_operator> make_aggregator(const aggregate_step& how, size_limits sizes) {
-    if (how.part == aggregate_step::phase::expand) return std::make_unique<expander>(how);
-    return std::make_unique<aggregator>(how, sizes);
-}
-
 }  // namespace covey::data::detail

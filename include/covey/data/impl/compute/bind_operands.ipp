@@ -139,10 +139,8 @@ inline formula adapted(formula f, const type_ptr& other, bool is_compared) {
 inline formula finish(formula call, bool can_fail) {
     if (call.what == formula::kind::constant) call.what = formula::kind::call;
     call.can_fail = can_fail || std::ranges::any_of(call.arguments, &formula::can_fail);
-    std::vector<arrow::Datum> empty;
-    empty.reserve(call.arguments.size());
-    for (const formula& each : call.arguments) empty.emplace_back(empty_array(each.type));
-    call.type = apply_call(call, std::move(empty), 0).type();
+    call.type =
+        apply_call(call, vector_of(call.arguments, [](const formula& each) { return arrow::Datum(empty_array(each.type)); }), 0).type();
     if (call.arguments.empty() || !std::ranges::all_of(call.arguments, is_constant)) return call;
     try {
         return constant(value_of(as_array(compute(call, {nullptr, 1}), 1)->GetScalar(0)));

@@ -59,11 +59,9 @@ inline formula list_element(operands all) {
     if (has_type(all[0], arrow::Type::NA)) return std::move(all[0]);
     if (!arrow::is_list(all[0].type->id())) throw data_error("element needs a list, not " + all[0].type->ToString());
     const auto take = [position](const arrow::ArrayVector& in) {
-        switch (in[0]->type_id()) {
-            case arrow::Type::LIST: return take_element(static_cast<const arrow::ListArray&>(*in[0]), position);
-            case arrow::Type::LARGE_LIST: return take_element(static_cast<const arrow::LargeListArray&>(*in[0]), position);
-            default: return take_element(static_cast<const arrow::FixedSizeListArray&>(*in[0]), position);
-        }
+        array_ptr elements;
+        visit_lists(*in[0], [&](const auto& lists) { elements = take_element(lists, position); });
+        return elements;
     };
     return own_call(take, list_of(std::move(all[0])), false);
 }
@@ -88,12 +86,7 @@ public:
         std::ostringstream text;
         text.imbue(std::locale::classic());
         text.fill('0');
-        arrow::StringBuilder builder;
-        for (std::int64_t row = 0; row < local->length(); ++row) {
-            if (local->IsNull(row)) {
-                check(builder.AppendNull());
-                continue;
-            }
+        return compute_texts(*local, [&](std::int64_t row) {
             const int128 nanoseconds = clocks[row] * tick;
             const auto fraction = static_cast<std::int64_t>((nanoseconds % second + second) % second);
             const auto seconds = static_cast<std::time_t>((nanoseconds - fraction) / second);
@@ -101,9 +94,8 @@ public:
             if (::gmtime_r(&seconds, &parts) == nullptr) throw data_error("a time is too far from the present to be formatted");
             text.str({});
             write(text, parts, fraction / 1000, static_cast<std::int64_t>((clocks[row] - instants[row]) * tick / second / 60));
-            check(builder.Append(text.view()));
-        }
-        return value_of(builder.Finish());
+            return text.view();
+        });
     }
 
 private:

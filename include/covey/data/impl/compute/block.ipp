@@ -160,7 +160,7 @@ inline array_ptr order_by_keys(const batch& rows, const ordering& order, block_i
     std::vector<int> columns;
     for (const sort_key& key : order.keys) {
         const int column = column_index(*rows->schema(), key.column);
-        if (std::find(columns.begin(), columns.end(), column) == columns.end()) columns.push_back(column);
+        if (!std::ranges::contains(columns, column)) columns.push_back(column);
     }
     const batch keys = value_of(rows->SelectColumns(columns));
     index.sample_step = std::max(rows->num_rows() / samples_max, bytes_of(*keys) / sample_bytes_max) + 1;
@@ -168,10 +168,7 @@ inline array_ptr order_by_keys(const batch& rows, const ordering& order, block_i
     const auto* const sorted = positions->data()->GetValues<std::int64_t>(1);
     for (std::int64_t i = 0; i < rows->num_rows(); i += index.sample_step) sampled.push_back(static_cast<std::uint32_t>(sorted[i]));
 
-    const auto output = value_of(arrow::io::BufferOutputStream::Create());
-    check(arrow::ipc::WriteRecordBatchStream({take_rows(keys, make_indices(std::move(sampled)))}, arrow::ipc::IpcWriteOptions::Defaults(),
-                                             output.get()));
-    index.samples = value_of(output->Finish())->ToString();
+    index.samples = save_rows(take_rows(keys, make_indices(std::move(sampled))));
     return positions;
 }
 
@@ -240,8 +237,7 @@ COVEY_INLINE encoded_block encode_block(std::vector<batch> batches, const orderi
     initialize_arrow();
     encoded_block encoded;
     if (order.what != ordering::kind::none) {
-        const batch all = concatenate(batches);
-        batches.clear();
+        const batch all = concatenate(std::exchange(batches, {}));
         const bool sorts = order.what == ordering::kind::sort;
         const array_ptr positions = sorts ? order_by_keys(all, order, encoded.index) : order_by_bucket(*all, order, seed, encoded.index);
         batches = paginate_ordered(take_rows(all, positions, block_pool()), encoded.index, page_bytes);

@@ -9,6 +9,7 @@
 #include <arrow/buffer.h>
 #include <arrow/compute/api_vector.h>
 #include <arrow/util/bit_util.h>
+#include <arrow/util/bitmap_builders.h>
 
 #include <array>
 #include <limits>
@@ -18,10 +19,9 @@ namespace covey::data::detail {
 inline type_ptr arrow_type(const column_type& type);
 
 inline arrow::FieldVector arrow_fields(const column_type& type, bool marks_required = false) {
-    arrow::FieldVector fields;
-    for (const column_type& each : type.children)
-        fields.push_back(arrow::field(each.name, arrow_type(each), each.is_nullable || !marks_required));
-    return fields;
+    return vector_of(type.children, [=](const column_type& each) {
+        return arrow::field(each.name, arrow_type(each), each.is_nullable || !marks_required);
+    });
 }
 
 inline type_ptr arrow_type(const column_type& type) {
@@ -106,11 +106,7 @@ COVEY_INLINE std::int32_t to_offset(std::size_t end) {
 }
 
 inline std::shared_ptr<arrow::Buffer> pack_bits(const std::string& bytes) {
-    std::shared_ptr<arrow::Buffer> bits = value_of(arrow::AllocateEmptyBitmap(std::ssize(bytes)));
-    for (std::size_t i = 0; i < bytes.size(); ++i) {
-        if (bytes[i] != 0) arrow::bit_util::SetBit(bits->mutable_data(), static_cast<std::int64_t>(i));
-    }
-    return bits;
+    return value_of(arrow::internal::BytesToBits({reinterpret_cast<const std::uint8_t*>(bytes.data()), bytes.size()}));
 }
 
 inline std::shared_ptr<arrow::ArrayData> make_array(column_buffer& from, const column_type& type) {

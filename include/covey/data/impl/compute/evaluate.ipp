@@ -43,11 +43,7 @@ inline void check_call(const arrow::Status& status, const formula& call) {
 }
 
 inline arrow::Datum apply_call(const formula& call, std::vector<arrow::Datum> arguments, std::int64_t length) {
-    if (call.kernel) {
-        arrow::ArrayVector arrays;
-        for (const arrow::Datum& each : arguments) arrays.push_back(as_array(each, length));
-        return call.kernel(arrays);
-    }
+    if (call.kernel) return call.kernel(vector_of(arguments, [length](const arrow::Datum& each) { return as_array(each, length); }));
     // With constants alone, Arrow would compute one row even if there is none.
     if (!arguments.empty() && std::ranges::all_of(arguments, &arrow::Datum::is_scalar)) arguments[0] = as_array(arguments[0], length);
     bool has_uuid = false;
@@ -108,10 +104,7 @@ inline arrow::Datum compute(const formula& bound, const row_selection& from) {
         const array_ptr values = from.rows->column(bound.column);
         return from.indices == nullptr ? values : take_values(values, *from.indices);
     }
-    std::vector<arrow::Datum> arguments;
-    arguments.reserve(bound.arguments.size());
-    for (const formula& each : bound.arguments) arguments.push_back(compute(each, from));
-    return apply_call(bound, std::move(arguments), from.length);
+    return apply_call(bound, vector_of(bound.arguments, [&from](const formula& each) { return compute(each, from); }), from.length);
 }
 
 COVEY_INLINE array_ptr evaluate(const formula& bound, const arrow::RecordBatch& rows) {
@@ -166,9 +159,7 @@ COVEY_INLINE batch matching_rows(const formula& condition, const batch& rows, ar
 // ---- pruning
 
 inline bool has_exact_kernel(const std::string& function, const std::vector<formula>& arguments) {
-    std::vector<arrow::TypeHolder> types;
-    types.reserve(arguments.size());
-    for (const formula& each : arguments) types.emplace_back(each.type);
+    const auto types = vector_of(arguments, [](const formula& each) { return arrow::TypeHolder(each.type); });
     return value_of(arrow::compute::GetFunctionRegistry()->GetFunction(function))->DispatchExact(types).ok();
 }
 

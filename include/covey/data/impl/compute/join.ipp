@@ -126,9 +126,7 @@ private:
     }
 
     static schema_ptr keys_without_type(const std::vector<std::string>& names) {
-        arrow::FieldVector fields;
-        for (const std::string& name : names) fields.push_back(arrow::field(name, arrow::null()));
-        return arrow::schema(std::move(fields));
+        return arrow::schema(vector_of(names, [](const std::string& name) { return arrow::field(name, arrow::null()); }));
     }
 
     static array_ptr with_nulls(std::vector<std::uint32_t> positions) {
@@ -143,14 +141,11 @@ private:
         return std::make_shared<arrow::UInt32Array>(length, arrow::Buffer::FromVector(std::move(positions)), validity);
     }
 
-    array_ptr key_of(const arrow::RecordBatch& rows, const side& of, std::size_t key) const {
-        return cast_column(rows.column(of.keys[key]), m_key_types[key], rows.column_name(of.keys[key]));
-    }
-
     arrow::ArrayVector keys_of(const arrow::RecordBatch& rows, const side& of) const {
         arrow::ArrayVector columns;
         columns.reserve(of.keys.size());
-        for (std::size_t i = 0; i < of.keys.size(); ++i) columns.push_back(key_of(rows, of, i));
+        for (std::size_t i = 0; i < of.keys.size(); ++i)
+            columns.push_back(cast_column(rows.column(of.keys[i]), m_key_types[i], rows.column_name(of.keys[i])));
         return columns;
     }
 
@@ -265,9 +260,5 @@ private:
     std::uint32_t m_match = 0;  // how many matches of m_row were produced
     bool m_is_finishing = false;
 };
-
-COVEY_INLINE std::unique_ptr<batch_operator> make_joiner(const join_step& how, size_limits sizes) {
-    return std::make_unique<joiner>(how, sizes);
-}
 
 }  // namespace covey::data::detail

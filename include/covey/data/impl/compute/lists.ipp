@@ -71,10 +71,6 @@ private:
     std::vector<std::uint32_t> m_origins;  // of the last output
 };
 
-COVEY_INLINE std::unique_ptr<batch_operator> make_exploder(const explode_step& how, size_limits sizes) {
-    return std::make_unique<exploder>(how, sizes);
-}
-
 /// The state of a group is its list.
 class list_accumulator final : public accumulator {
 public:
@@ -98,8 +94,7 @@ public:
         if (m_groups.size() >= std::numeric_limits<std::int32_t>::max())
             throw data_error("cannot collect more than 2 billion values into the lists of one task; group by more keys");
         const array_ptr& added = m_parts.emplace_back(take_values(m_merges ? lists->values() : values, *make_indices(std::move(taken))));
-        const batch measured = arrow::RecordBatch::Make(arrow::schema({arrow::field("", added->type())}), added->length(), {added});
-        m_bytes += bytes_of(*measured) + 4 * added->length();
+        m_bytes += bytes_of(*added->data()) + 4 * added->length();
     }
 
     array_ptr finalize() override {

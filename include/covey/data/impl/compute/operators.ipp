@@ -3,6 +3,10 @@
 #include <covey/data/detail/formula.hpp>
 #include <covey/data/detail/kernels.hpp>
 #include <covey/data/detail/row_errors.hpp>
+#include <covey/data/impl/compute/aggregate.ipp>
+#include <covey/data/impl/compute/join.ipp>
+#include <covey/data/impl/compute/permute.ipp>
+#include <covey/data/impl/compute/pick.ipp>
 
 #include <arrow/compute/expression.h>
 
@@ -91,23 +95,17 @@ COVEY_INLINE bool can_prune(const expression& filter, const schema_ptr& schema) 
 
 // ---- operators that map one batch to another
 
-template <class Transform>
 class transformer final : public batch_operator {
 public:
-    explicit transformer(Transform transform) : m_transform(std::move(transform)) {}
+    explicit transformer(std::function<batch(const batch&)> transform) : m_transform(std::move(transform)) {}
     void push(batch rows) override { m_output = m_transform(rows); }
     batch pull() override { return std::exchange(m_output, nullptr); }
     std::optional<std::int64_t> origin_of(std::int64_t row) override { return row; }
 
 private:
-    Transform m_transform;
+    std::function<batch(const batch&)> m_transform;
     batch m_output;
 };
-
-template <class Transform>
-std::unique_ptr<batch_operator> transforming(Transform transform) {
-    return std::make_unique<transformer<Transform>>(std::move(transform));
-}
 
 class row_selector final : public batch_operator {
 public:
@@ -135,9 +133,7 @@ private:
 
 inline batch select_columns(const batch& rows, const select_step& how) {
     if (how.is_lenient) return value_of(rows->SelectColumns(columns_named(*rows->schema(), how.columns)));
-    std::vector<int> indices;
-    indices.reserve(how.columns.size());
-    for (const std::string& name : how.columns) indices.push_back(column_index(*rows->schema(), name));
+    const auto indices = vector_of(how.columns, [&rows](const std::string& name) { return column_index(*rows->schema(), name); });
     return value_of(value_of(rows->SelectColumns(indices))->RenameColumns(how.columns));
 }
 
@@ -272,27 +268,22 @@ struct operator_factory {
     result operator()(const function_step& how) const { return std::make_unique<function_runner>(how, sizes, stop); }
     result operator()(const filter_step& how) const { return std::make_unique<row_selector>(how); }
     result operator()(const column_step& how) const { return std::make_unique<column_maker>(how, sizes); }
-    result operator()(const select_step& how) const {
-        return transforming([how](const batch& rows) { return select_columns(rows, how); });
+    result operator()(const select_step& how) const { return std::make_unique<transformer>(std::bind_back(select_columns, how)); }
+    result operator()(const drop_step& how) const { return std::make_unique<transformer>(std::bind_back(drop_columns, how)); }
+    result operator()(const rename_step& how) const { return std::make_unique<transformer>(std::bind_back(rename_column, how)); }
+    result operator()(const conform_step& how) const { return std::make_unique<transformer>(std::bind_back(conform, how.type)); }
+    result operator()(const top_step& how) const { return std::make_unique<top_keeper>(how, sizes); }
+    result operator()(const group_step& how) const { return std::make_unique<group_splitter>(how); }
+    result operator()(const aggregate_step& how) const {
+        if (how.part == aggregate_step::phase::expand) return std::make_unique<expander>(how);
+        return std::make_unique<aggregator>(how, sizes);
     }
-    result operator()(const drop_step& how) const {
-        return transforming([how](const batch& rows) { return drop_columns(rows, how); });
-    }
-    result operator()(const rename_step& how) const {
-        return transforming([how](const batch& rows) { return rename_column(rows, how); });
-    }
-    result operator()(const top_step& how) const { return make_top_keeper(how, sizes); }
-    result operator()(const group_step& how) const { return make_group_splitter(how); }
-    result operator()(const conform_step& how) const {
-        return transforming([how](const batch& rows) { return conform(rows, how.type); });
-    }
-    result operator()(const aggregate_step& how) const { return make_aggregator(how, sizes); }
     result operator()(const sort_step& how) const { return make_sorter(how, sizes); }
     result operator()(const permute_step& how) const { return make_permuter(how, sizes); }
-    result operator()(const cluster_step& how) const { return make_clusterer(how, sizes); }
-    result operator()(const explode_step& how) const { return make_exploder(how, sizes); }
-    result operator()(const pick_step& how) const { return make_picker(how); }
-    result operator()(const join_step& how) const { return make_joiner(how, sizes); }
+    result operator()(const cluster_step& how) const { return std::make_unique<clusterer>(how, sizes); }
+    result operator()(const explode_step& how) const { return std::make_unique<exploder>(how, sizes); }
+    result operator()(const pick_step& how) const { return std::make_unique<picker>(how); }
+    result operator()(const join_step& how) const { return std::make_unique<joiner>(how, sizes); }
 
     size_limits sizes;
     const stop_token* stop;

@@ -1,5 +1,6 @@
 #pragma once
 
+#include <covey/data/detail/folds.hpp>
 #include <covey/data/detail/partitioning.hpp>
 
 #include <algorithm>
@@ -8,16 +9,10 @@
 namespace covey::data::detail {
 
 COVEY_INLINE std::int64_t total_rows(const row_ranges& ranges) noexcept {
-    std::int64_t rows = 0;
-    for (const row_range& each : ranges) rows += each.end - each.begin;
-    return rows;
+    return sum_of(ranges, [](const row_range& each) { return each.end - each.begin; });
 }
 
-COVEY_INLINE std::int64_t total_rows(const block_list& blocks) noexcept {
-    std::int64_t rows = 0;
-    for (const block* each : blocks) rows += each->rows();
-    return rows;
-}
+COVEY_INLINE std::int64_t total_rows(const block_list& blocks) noexcept { return sum_of(blocks, &block::rows); }
 
 inline std::int64_t estimated_bytes(const block& of, std::int64_t begin, std::int64_t end) noexcept {
     const auto bytes_before = [&of](std::int64_t row) {
@@ -29,15 +24,11 @@ inline std::int64_t estimated_bytes(const block& of, std::int64_t begin, std::in
 }
 
 COVEY_INLINE std::int64_t total_bytes(const block_list& blocks) noexcept {
-    std::int64_t bytes = 0;
-    for (const block* each : blocks) bytes += each->rows() * std::max(each->bytes() / each->rows(), row_bytes_min);
-    return bytes;
+    return sum_of(blocks, [](const block* each) { return each->rows() * std::max(each->bytes() / each->rows(), row_bytes_min); });
 }
 
 inline std::int64_t estimated_bytes(const block_list& blocks, const row_ranges& ranges) noexcept {
-    std::int64_t bytes = 0;
-    for (const row_range& each : ranges) bytes += estimated_bytes(*blocks[each.block], each.begin, each.end);
-    return bytes;
+    return sum_of(ranges, [&blocks](const row_range& each) { return estimated_bytes(*blocks[each.block], each.begin, each.end); });
 }
 
 COVEY_INLINE row_ranges subrange(const row_ranges& ranges, std::int64_t begin, std::int64_t end) {

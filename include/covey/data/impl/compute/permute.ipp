@@ -59,12 +59,10 @@ inline array_ptr order_by_hash(const arrow::Array& hashes) {
         has_repeats = true;
     }
     if (has_repeats) std::ranges::sort(ranked);
-    std::vector<std::uint32_t> positions(ranked.size());
-    std::ranges::transform(ranked, positions.begin(), [](const auto& each) { return each.second; });
-    return make_indices(std::move(positions));
+    return make_indices(vector_of(ranked, [](const auto& each) { return each.second; }));
 }
 
-COVEY_INLINE std::unique_ptr<batch_operator> make_permuter(const permute_step& how, size_limits sizes) {
+inline std::unique_ptr<batch_operator> make_permuter(const permute_step& how, size_limits sizes) {
     if (how.part != permute_step::phase::order) return std::make_unique<row_hasher>(how);
     auto order = [](batch& rows) {
         const array_ptr hashes = rows->columns().back();

@@ -26,10 +26,8 @@ inline std::vector<std::uint64_t> identify_rows(const arrow::RecordBatch& rows) 
 COVEY_INLINE std::uint64_t hash_row(const batch& rows, std::int64_t row) { return identify_rows(*rows->Slice(row, 1)).at(0); }
 
 COVEY_INLINE std::string save_rows(const batch& rows) {
-    auto options = arrow::ipc::IpcWriteOptions::Defaults();
-    options.use_threads = false;
     const auto output = value_of(arrow::io::BufferOutputStream::Create());
-    check(arrow::ipc::WriteRecordBatchStream({rows}, options, output.get()));
+    check(arrow::ipc::WriteRecordBatchStream({rows}, arrow::ipc::IpcWriteOptions::Defaults(), output.get()));
     return value_of(output->Finish())->ToString();
 }
 
@@ -76,7 +74,5 @@ private:
     std::int64_t m_first = 0;           // of the last output
     std::vector<std::uint32_t> m_kept;  // the same
 };
-
-COVEY_INLINE std::unique_ptr<batch_operator> make_picker(const pick_step& how) { return std::make_unique<picker>(how); }
 
 }  // namespace covey::data::detail

@@ -37,8 +37,7 @@ public:
     void push(batch rows) override { m_parts.push_back(std::move(rows)); }
     void finish() override {
         if (m_parts.empty()) return;
-        m_rows = concatenate(m_parts);
-        m_parts.clear();
+        m_rows = concatenate(std::exchange(m_parts, {}));
         m_indices = m_order(m_rows);
         m_step = rows_in(m_sizes.batch_bytes(), *m_rows);
     }
@@ -60,7 +59,7 @@ private:
     std::int64_t m_step = 0;
 };
 
-COVEY_INLINE std::unique_ptr<batch_operator> make_sorter(const sort_step& how, size_limits sizes) {
+inline std::unique_ptr<batch_operator> make_sorter(const sort_step& how, size_limits sizes) {
     auto order = [how](const batch& rows) {
         const array_ptr indices = sort_indices(rows, how.keys);
         const auto* const all = indices->data()->GetValues<std::int64_t>(1);
@@ -192,10 +191,6 @@ private:
     batch m_output;
 };
 
-COVEY_INLINE std::unique_ptr<batch_operator> make_top_keeper(const top_step& how, size_limits sizes) {
-    return std::make_unique<top_keeper>(how, sizes);
-}
-
 class group_splitter final : public batch_operator {
 public:
     explicit group_splitter(group_step how) : m_how(std::move(how)) {}
@@ -225,8 +220,6 @@ private:
     std::int64_t m_next = 0;
 };
 
-COVEY_INLINE std::unique_ptr<batch_operator> make_group_splitter(const group_step& how) { return std::make_unique<group_splitter>(how); }
-
 class clusterer final : public batch_operator {
 public:
     clusterer(cluster_step how, size_limits sizes) : m_how(std::move(how)), m_sizes(sizes) {}
@@ -252,9 +245,5 @@ private:
     std::int64_t m_bytes = 0;
     std::unique_ptr<batch_operator> m_sorted;
 };
-
-COVEY_INLINE std::unique_ptr<batch_operator> make_clusterer(const cluster_step& how, size_limits sizes) {
-    return std::make_unique<clusterer>(how, sizes);
-}
 
 }  // namespace covey::data::detail

@@ -11,6 +11,7 @@
 #include <arrow/compute/api_vector.h>
 #include <arrow/compute/cast.h>
 #include <arrow/util/decimal.h>
+#include <arrow/util/ubsan.h>
 #include <arrow/util/value_parsing.h>
 
 #include <algorithm>
@@ -231,18 +232,13 @@ inline array_ptr round_timestamps(const array_ptr& values, const type_ptr& type)
 /// Arrow writes small values with an exponent, such as 0E-9. The scale is positive.
 inline array_ptr format_decimals(const arrow::Decimal128Array& values) {
     const auto scale = static_cast<std::size_t>(scale_of(*values.type()));
-    arrow::StringBuilder builder;
-    for (std::int64_t row = 0; row < values.length(); ++row) {
-        if (values.IsNull(row)) {
-            check(builder.AppendNull());
-            continue;
-        }
+    return compute_texts(values, [&](std::int64_t row) {
         std::string text = arrow::Decimal128(values.GetValue(row)).ToIntegerString();
         const std::size_t sign = text.starts_with('-') ? 1 : 0;
         if (text.size() - sign <= scale) text.insert(sign, scale + 1 + sign - text.size(), '0');
-        check(builder.Append(text.insert(text.size() - scale, 1, '.')));
-    }
-    return value_of(builder.Finish());
+        text.insert(text.size() - scale, 1, '.');
+        return text;
+    });
 }
 
 /// Rounds. The texts have the type utf8.
@@ -347,13 +343,8 @@ inline array_ptr parse_uuids(const arrow::StringArray& texts) {
 }
 
 inline array_ptr format_uuids(const arrow::FixedSizeBinaryArray& values) {
-    arrow::StringBuilder builder;
-    for (std::int64_t row = 0; row < values.length(); ++row) {
-        uuid::byte_array bytes{};
-        std::copy_n(values.GetValue(row), bytes.size(), bytes.begin());
-        check(values.IsNull(row) ? builder.AppendNull() : builder.Append(uuid(bytes).text()));
-    }
-    return value_of(builder.Finish());
+    return compute_texts(values,
+                         [&](std::int64_t row) { return uuid(arrow::util::SafeLoadAs<uuid::byte_array>(values.GetValue(row))).text(); });
 }
 
 /// One of the two types is UUID. Text has its digits, and any other type its bytes.
@@ -365,13 +356,7 @@ inline array_ptr convert_uuids(const array_ptr& values, const type_ptr& type, lo
 }
 
 inline bool has_own_conversion(const arrow::DataType& type) {
-    return arrow::is_decimal(type.id()) || is_uuid(type) || type.id() == arrow::Type::DICTIONARY ||
-           std::ranges::any_of(type.fields(), [](const auto& each) { return has_own_conversion(*each->type()); });
-}
-
-inline bool has_member(const arrow::DataType& type, bool (*is_wanted)(arrow::Type::type)) {
-    return is_wanted(type.id()) ||
-           std::ranges::any_of(type.fields(), [&](const auto& each) { return has_member(*each->type(), is_wanted); });
+    return arrow::is_decimal(type.id()) || is_uuid(type) || type.id() == arrow::Type::DICTIONARY;
 }
 
 /// Converts the members of lists and structs that are dictionaries, that are or become decimals or UUIDs, or that are parsed as integers,
@@ -385,16 +370,13 @@ inline array_ptr convert_members(const array_ptr& values, const arrow::DataType&
     for (std::size_t i = 0; i < fields.size(); ++i) {
         const auto wanted = are_structs ? static_cast<const arrow::StructType&>(type).GetFieldByName(fields[i]->name()) : type.field(0);
         if (wanted == nullptr) continue;
-        const bool may_wrap = has_member(*fields[i]->type(), arrow::is_string) && has_member(*wanted->type(), arrow::is_signed_integer);
-        if (!may_wrap && !has_own_conversion(*fields[i]->type()) && !has_own_conversion(*wanted->type())) continue;
+        const bool may_wrap = any_nested({fields[i]}, [](const arrow::DataType& each) { return arrow::is_string(each.id()); }) &&
+                              any_nested({wanted}, [](const arrow::DataType& each) { return arrow::is_signed_integer(each.id()); });
+        if (!may_wrap && !any_nested({fields[i], wanted}, has_own_conversion)) continue;
         copy->child_data[i] = convert(arrow::MakeArray(copy->child_data[i]), wanted->type(), policy)->data();
         fields[i] = fields[i]->WithType(wanted->type());
     }
-    copy->type = are_structs               ? arrow::struct_(fields)
-                 : id == arrow::Type::LIST ? arrow::list(fields[0])
-                 : id == arrow::Type::LARGE_LIST
-                     ? arrow::large_list(fields[0])
-                     : arrow::fixed_size_list(fields[0], static_cast<const arrow::FixedSizeListType&>(*copy->type).list_size());
+    copy->type = with_fields(values->type(), fields);
     return arrow::MakeArray(copy);
 }
 

@@ -98,19 +98,12 @@ inline array_ptr format_local_times(const array_ptr& instants) {
     const array_ptr shown = compute_rows<std::int64_t>(
         local->type(), {instants}, [&](std::int64_t row) { return minutes_ahead(row) == 0 ? ticks[row] : local_ticks[row]; });
     const arrow::StringArray clocks(value_of(arrow::compute::Cast(*shown, arrow::utf8()))->data());
-    arrow::StringBuilder builder;
     std::string text;
-    for (std::int64_t row = 0; row < clocks.length(); ++row) {
-        if (clocks.IsNull(row)) {
-            check(builder.AppendNull());
-            continue;
-        }
+    return compute_texts(clocks, [&](std::int64_t row) -> std::string_view {
         const std::int64_t minutes = minutes_ahead(row);
         text.assign(clocks.GetView(row)).append(minutes < 0 ? "-" : "+");
-        text.append(std::to_string(10'000 + std::abs(minutes) / 60 * 100 + std::abs(minutes) % 60), 1);
-        check(builder.Append(text));
-    }
-    return value_of(builder.Finish());
+        return text.append(std::to_string(10'000 + std::abs(minutes) / 60 * 100 + std::abs(minutes) % 60), 1);
+    });
 }
 
 }  // namespace covey::data::detail

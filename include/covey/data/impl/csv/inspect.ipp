@@ -218,11 +218,9 @@ COVEY_INLINE file_layout inspect_csv(const source& from, const input_file& file,
 COVEY_INLINE std::string infer_csv_split(const source& from, const split& part, const std::vector<std::string>& names) {
     const auto format = wire::decode<csv::dialect>(as_bytes_view(part.details));
     const schema_ptr declared = declared_types(from);
-    std::vector<bool> wanted;
-    for (const csv::column_format& column : format.columns) {
-        const auto is_it = [&column](const std::string& name) { return arrow::internal::AsciiEqualsCaseInsensitive(name, column.name); };
-        wanted.push_back((names.empty() || std::ranges::any_of(names, is_it)) && find_column(*declared, column.name) < 0);
-    }
+    const std::vector<bool> wanted = vector_of(format.columns, [&](const csv::column_format& column) {
+        return (names.empty() || mentions(names, column.name)) && find_column(*declared, column.name) < 0;
+    });
     if (std::ranges::count(wanted, true) == 0) return {};
     try {
         return save_schema(csv::infer_schema(format, csv::take_sample(part, format, from.csv, INT64_MAX, wanted), *declared));

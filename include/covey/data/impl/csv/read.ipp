@@ -33,9 +33,7 @@ inline std::map<std::size_t, std::shared_ptr<arrow::Field>> match_columns(const 
 }
 
 inline std::vector<conversion> plan_conversions(const source& from, const dialect& format, const schema_ptr& wanted) {
-    arrow::FieldVector fields;
-    for (const column_format& each : format.columns) fields.push_back(arrow::field(each.name, arrow::null()));
-    const arrow::Schema own(std::move(fields));
+    const arrow::Schema own(vector_of(format.columns, [](const column_format& each) { return arrow::field(each.name, arrow::null()); }));
     const auto declared = match_columns(own, declared_types(from));
     const auto in_row_type = match_columns(own, load_schema(from.row_schema));
     std::vector<conversion> plan;

@@ -51,15 +51,11 @@ inline bool starts_formula(std::string_view text) { return !text.empty() && std:
 /// Puts an apostrophe before each string that a spreadsheet would run as a formula.
 template <class Builder, class Strings>
 array_ptr neutralize(const Strings& strings) {
-    Builder builder;
-    check(builder.Reserve(strings.length()));
-    for (std::int64_t i = 0; i < strings.length(); ++i) {
-        const std::string_view text = strings.GetView(i);
-        check(strings.IsNull(i)      ? builder.AppendNull()
-              : starts_formula(text) ? builder.Append("'" + std::string(text))
-                                     : builder.Append(text));
-    }
-    return value_of(builder.Finish());
+    std::string changed;
+    return compute_texts<Builder>(strings, [&](std::int64_t row) -> std::string_view {
+        const std::string_view text = strings.GetView(row);
+        return starts_formula(text) ? changed.assign("'").append(text) : text;
+    });
 }
 
 class stream_writer final : public batch_writer {

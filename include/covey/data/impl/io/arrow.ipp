@@ -68,6 +68,10 @@ COVEY_INLINE std::vector<int> columns_named(const arrow::Schema& schema, const s
     return indices;
 }
 
+COVEY_INLINE bool mentions(const std::vector<std::string>& names, std::string_view name) {
+    return std::ranges::any_of(names, [name](const std::string& each) { return arrow::internal::AsciiEqualsCaseInsensitive(each, name); });
+}
+
 COVEY_INLINE std::string describe(const arrow::Schema& schema) {
     constexpr std::size_t length_max = 2000;
     std::string text;
@@ -100,9 +104,7 @@ COVEY_INLINE type_ptr plain_type(const type_ptr& type) {
 }
 
 COVEY_INLINE schema_ptr plain_schema(const arrow::Schema& schema) {
-    arrow::FieldVector fields;
-    for (const auto& field : schema.fields()) fields.push_back(arrow::field(field->name(), plain_type(field->type())));
-    return arrow::schema(std::move(fields));
+    return arrow::schema(vector_of(schema.fields(), [](const auto& each) { return arrow::field(each->name(), plain_type(each->type())); }));
 }
 
 COVEY_INLINE batch plain_batch(const batch& rows) {
@@ -149,9 +151,7 @@ COVEY_INLINE array_ptr empty_array(const type_ptr& type) {
 }
 
 COVEY_INLINE batch empty_batch(const schema_ptr& schema) {
-    arrow::ArrayVector columns;
-    for (const auto& field : schema->fields()) columns.push_back(empty_array(field->type()));
-    return arrow::RecordBatch::Make(schema, 0, std::move(columns));
+    return arrow::RecordBatch::Make(schema, 0, vector_of(schema->fields(), [](const auto& each) { return empty_array(each->type()); }));
 }
 
 COVEY_INLINE array_ptr repeat(const arrow::Scalar& value, std::int64_t length) {
@@ -198,13 +198,13 @@ inline std::int64_t referenced_bytes(const arrow::ArrayData& values, std::int64_
     return bytes;
 }
 
+COVEY_INLINE std::int64_t bytes_of(const arrow::ArrayData& column) {
+    const std::int64_t bytes = referenced_bytes(column, 0, column.length);
+    return bytes >= 0 ? bytes : arrow::util::ReferencedBufferSize(column).ValueOr(arrow::util::TotalBufferSize(column));
+}
+
 COVEY_INLINE std::int64_t bytes_of(const arrow::RecordBatch& rows) {
-    std::int64_t total = 0;
-    for (const auto& column : rows.column_data()) {
-        const std::int64_t bytes = referenced_bytes(*column, 0, column->length);
-        total += bytes >= 0 ? bytes : arrow::util::ReferencedBufferSize(*column).ValueOr(arrow::util::TotalBufferSize(*column));
-    }
-    return total;
+    return sum_of(rows.column_data(), [](const auto& column) { return bytes_of(*column); });
 }
 
 COVEY_INLINE std::string save_schema(const schema_ptr& schema) {

@@ -342,9 +342,8 @@ private:
     /// Returns the protocol and the metadata, where they change. An existing table keeps all but its columns and its partitioning.
     std::string define_table(const writable_table& table, const arrow::Schema& schema, std::int64_t now) const {
         const nlohmann::json columns = columns_after(table, schema);
-        std::vector<std::string> keys;
-        keys.reserve(format().partition_by.size());
-        for (const std::string& name : format().partition_by) keys.push_back(schema.field(column_index(schema, name))->name());
+        const auto keys =
+            vector_of(format().partition_by, [&](const std::string& name) { return schema.field(column_index(schema, name))->name(); });
         nlohmann::json metadata = table.snapshot ? table.snapshot->metadata() : nlohmann::json{{"id", random_uuid()}, {"createdTime", now}};
         if (table.snapshot && columns == nlohmann::json::parse(metadata.at("schemaString").get<std::string>()) &&
             is_same_partitioning(keys, table.snapshot->partition_columns())) {

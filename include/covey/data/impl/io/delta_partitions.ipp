@@ -13,9 +13,7 @@ public:
     /// Throws unless it is a condition on the partition columns `keys` of a table with these columns.
     partition_condition(const location& table, const expression& condition, const arrow::Schema& columns,
                         const std::vector<std::string>& keys) {
-        arrow::FieldVector fields;
-        for (const std::string& key : keys) fields.push_back(columns.field(column_index(columns, key)));
-        m_keys = arrow::schema(std::move(fields));
+        m_keys = arrow::schema(vector_of(keys, [&columns](const std::string& key) { return columns.field(column_index(columns, key)); }));
         for (const std::string& name : condition.columns()) {
             if (find_column(*m_keys, name) >= 0) continue;
             fail(table.path, "cannot replace partitions by " + in_quotes(name) + ", because the partition columns are " +

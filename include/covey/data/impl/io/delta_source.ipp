@@ -36,10 +36,7 @@ public:
                        "commit that its log has lost");
             }
         }
-        std::vector<input_file> moved;
-        moved.reserve(m_moved.size());
-        for (auto& each : m_moved) moved.push_back(std::move(each.second));
-        return moved;
+        return vector_of(m_moved, [](const auto& each) { return each.second; });
     }
 
 private:

@@ -36,8 +36,7 @@ inline bool is_same_type(const arrow::DataType& a, const arrow::DataType& b) {
 }
 
 inline bool is_same_partitioning(const std::vector<std::string>& a, const std::vector<std::string>& b) {
-    return std::ranges::equal(a, b,
-                              [](const std::string& x, const std::string& y) { return arrow::internal::AsciiEqualsCaseInsensitive(x, y); });
+    return std::ranges::equal(a, b, arrow::internal::AsciiEqualsCaseInsensitive);
 }
 
 [[noreturn]] inline void fail_partitioning(const location& target, const std::vector<std::string>& existing) {

@@ -44,9 +44,8 @@ inline type_ptr entry_value_type(const arrow::DataType& type) {
 }
 
 inline int count_maps(const arrow::FieldVector& fields) {
-    int count = 0;
-    for (const auto& each : fields) count += (entry_value_type(*each->type()) != nullptr ? 1 : 0) + count_maps(each->type()->fields());
-    return count;
+    return sum_of(
+        fields, [](const auto& each) { return (entry_value_type(*each->type()) != nullptr ? 1 : 0) + count_maps(each->type()->fields()); });
 }
 
 /// Two types that only inference uses. One stands for text that holds values of several kinds, and one for an int64 that a double would

@@ -54,9 +54,7 @@ inline bool is_one_object(std::string_view line) {
 inline std::shared_ptr<arrow::Buffer> json_text(std::span<const text_line> records) {
     if (records.size() == 1) return std::make_shared<arrow::Buffer>(records[0].text);
     std::string text;
-    std::size_t bytes = 0;
-    for (const text_line& record : records) bytes += record.text.size() + 1;
-    text.reserve(bytes);
+    text.reserve(sum_of(records, [](const text_line& record) { return record.text.size() + 1; }));
     for (const text_line& record : records) text.append(record.text) += '\n';
     return arrow::Buffer::FromString(std::move(text));
 }

@@ -28,7 +28,6 @@ public:
     /// Takes a key as int64 or text. Text that has numbers gets `mixed_key`, unless the files store it as text.
     std::shared_ptr<arrow::Field> typed(const std::shared_ptr<arrow::Field>& plain) const {
         const std::string& key = plain->name();
-        const auto names_key = [&key](const std::string& name) { return arrow::internal::AsciiEqualsCaseInsensitive(name, key); };
         std::set<std::string> values;
         bool is_encoded = false;
         const input_file* first = nullptr;
@@ -49,8 +48,8 @@ public:
             }
         };
         // Only a date is certain to give the folder's text back.
-        const bool is_read_as_text = std::ranges::any_of(m_from.text_fields, names_key);
-        const bool is_operand = std::ranges::any_of(m_from.text_operands, names_key);
+        const bool is_read_as_text = mentions(m_from.text_fields, key);
+        const bool is_operand = mentions(m_from.text_operands, key);
         const type_ptr stored = stored_type(*first, key);
         if (stored != nullptr && ((!is_read_as_text && !is_operand) || arrow::is_string(stored->id())) && fits(stored))
             return is_operand ? plain : plain->WithType(stored);

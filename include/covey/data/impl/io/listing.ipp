@@ -129,9 +129,7 @@ inline bool is_delta_table(const source& from) {
 inline listing list_paths(const source& from) {
     listing result{.format = from.format};
     file_finder finder(from, result);
-    std::vector<found_files> all;
-    all.reserve(from.paths.size());
-    for (const std::string& path : from.paths) all.push_back(find_files(finder, path, result));
+    std::vector<found_files> all = vector_of(from.paths, [&](const std::string& path) { return find_files(finder, path, result); });
     if (result.format == file_format::automatic) result.format = detect_format(all);
     if (result.format == file_format::tar) require_tar();
 

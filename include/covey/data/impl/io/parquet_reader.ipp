@@ -178,8 +178,7 @@ public:
         if (cached == nullptr) footer_cache::instance().add(part.file, m_footer);
         if (const auto changed = part.details.empty() ? footer_without_fixed_lists(part.file, *m_file) : nullptr)
             m_file = open_parquet_file(part.file, m_input, changed);
-        arrow::FieldVector fields;
-        for (const parquet::arrow::SchemaField& column : m_file->manifest().schema_fields) fields.push_back(column.field);
+        const arrow::FieldVector fields = vector_of(m_file->manifest().schema_fields, &parquet::arrow::SchemaField::field);
         const arrow::Schema own(part.details.empty() ? fields : load_schema(part.details)->fields());
         std::set<int> wanted;
         for (const auto& field : m_request.columns->fields()) wanted.insert(find_column(own, field->name()));
@@ -286,8 +285,7 @@ private:
             groups.push_back(static_cast<int>(m_next_group++));
             const std::unique_ptr<parquet::RowGroupMetaData> group = m_footer->RowGroup(groups.back());
             m_run_end += group->num_rows();
-            std::int64_t bytes = 0;
-            for (const int leaf : m_leaves) bytes += decoded_bytes(*group, leaf);
+            const std::int64_t bytes = sum_of(m_leaves, [&group](int leaf) { return decoded_bytes(*group, leaf); });
             row_bytes = std::max(row_bytes, static_cast<double>(bytes) / static_cast<double>(std::max<std::int64_t>(group->num_rows(), 1)));
         } while (m_request.skipped == nullptr && m_next_group < m_part.end && m_run_end - m_next_row < batch_rows_max);
         m_estimated_rows = rows_that_fit(row_bytes);

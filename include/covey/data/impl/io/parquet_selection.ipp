@@ -37,8 +37,7 @@ public:
             if (!applies_tests || rows_left() == 0) break;
             each.pause = std::max(each.pause - 1, 0);
             if (each.pause > 0) continue;
-            arrow::ArrayVector tested(each.columns.size());
-            std::ranges::transform(each.columns, tested.begin(), column);
+            arrow::ArrayVector tested = vector_of(each.columns, column);
             std::vector<std::uint32_t> kept =
                 each.what->passing(*arrow::RecordBatch::Make(each.what->columns, rows_left(), std::move(tested)));
             each.passed = static_cast<double>(kept.size()) / static_cast<double>(rows_left());

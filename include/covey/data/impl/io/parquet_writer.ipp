@@ -32,8 +32,7 @@ inline bool suits_dictionary(const array_ptr& values) {
 /// Statistics and dictionaries would hold several copies of such a value, and are not stored for it.
 inline bool has_long_values(const array_ptr& values) {
     constexpr std::int64_t bytes_min = 1 << 20;
-    const batch column = arrow::RecordBatch::Make(arrow::schema({arrow::field("", values->type())}), values->length(), {values});
-    return arrow::is_base_binary_like(values->type_id()) && bytes_of(*column) >= bytes_min * values->length();
+    return arrow::is_base_binary_like(values->type_id()) && bytes_of(*values->data()) >= bytes_min * values->length();
 }
 
 /// Parquet has no struct without fields, which is what JSON's `{}` is. It is stored as an empty map.

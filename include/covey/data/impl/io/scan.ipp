@@ -10,11 +10,9 @@
 namespace covey::data::detail::io {
 
 inline array_ptr list_elements(const arrow::Array& lists) {
-    switch (lists.type_id()) {
-        case arrow::Type::LARGE_LIST: return value_of(static_cast<const arrow::LargeListArray&>(lists).Flatten());
-        case arrow::Type::FIXED_SIZE_LIST: return value_of(static_cast<const arrow::FixedSizeListArray&>(lists).Flatten());
-        default: return value_of(static_cast<const arrow::ListArray&>(lists).Flatten());
-    }
+    array_ptr elements;
+    visit_lists(lists, [&elements](const auto& typed) { elements = value_of(typed.Flatten()); });
+    return elements;
 }
 
 [[noreturn]] inline void fail_null(const std::string& column) {
@@ -98,10 +96,9 @@ public:
                     if (!read_own()) break;
                     continue;
                 }
-                const std::int64_t begin = std::exchange(m_used, std::min(m_used + m_step, m_own->num_rows()));
-                m_begin = begin;
+                m_begin = std::exchange(m_used, std::min(m_used + m_step, m_own->num_rows()));
                 m_converted.clear();
-                if (batch rows = convert_range(begin, m_used - begin)) return rows;
+                if (batch rows = convert_range(m_begin, m_used - m_begin)) return rows;
             } catch (const std::exception& error) {
                 give_up(error);
             }

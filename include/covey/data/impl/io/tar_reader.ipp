@@ -49,7 +49,6 @@ public:
     }
     tar_members(const tar_members&) = delete;
     tar_members& operator=(const tar_members&) = delete;
-    ~tar_members() = default;
 
     std::optional<member> next() {
         for (;;) {

@@ -55,10 +55,7 @@ public:
     }
 
     std::vector<std::string> finished_parts() const override {
-        std::vector<std::string> parts;
-        parts.reserve(m_accepted.size());
-        for (const auto& entry : m_accepted) parts.push_back(entry.second.input);
-        return parts;
+        return vector_of(m_accepted, [](const auto& entry) { return entry.second.input; });
     }
 
     // After a crash in between, a partition may have two records or none. The next run matches them again.
