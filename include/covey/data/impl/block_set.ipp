@@ -66,8 +66,7 @@ COVEY_INLINE task<slice_group> block_set::locate(const row_ranges* ranges, std::
         const auto repair = [&](std::size_t i) { return recompute((*ranges)[lost[i]].block, stale[lost[i]].data); };
         co_await for_each_index(0, lost.size(), static_cast<std::size_t>(m_from->run().workers), repair);
     }
-    slice_group group{m_schema, slices_of(*ranges)};
-    co_return group;
+    co_return slice_group{m_schema, slices_of(*ranges)};
 }
 
 COVEY_INLINE task<void> block_set::recompute(std::size_t number, byte_object stale) {
@@ -97,13 +96,12 @@ COVEY_INLINE void block_set::release() {
 }
 
 COVEY_INLINE task<std::shared_ptr<block_set>> store_stage(std::shared_ptr<stage> from) {
-    environment& env = service_host::of(co_await get_context()).calls().env();
     std::vector<std::vector<block>> partitions(from->partitions());
     std::atomic<std::int64_t> rows{0};
     // NOLINTNEXTLINE(cppcoreguidelines-avoid-capturing-lambda-coroutines): it outlives its calls
     const auto store = [&](std::size_t index) -> task<void> {
         partition_result result = co_await from->run_partition(index, nullptr);
-        from->run().record(env, result);
+        from->run().record(result);
         rows += result.rows;
         partitions[index] = std::move(result.blocks);
     };

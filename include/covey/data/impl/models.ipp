@@ -75,12 +75,11 @@ COVEY_INLINE task<model_instance::call_result> model_instance::call_model(contex
 
 /// For a batch that keeps losing the model. Returns the failure of the run, which names the first row that does so alone.
 COVEY_INLINE task<task_output> model_instance::find_fatal_row(context* about, batch rows, std::string loss) {
-    const error_policy no_retries;
     task_output output;
     for (std::int64_t row = 0; row < rows->num_rows(); ++row) {
         if (about->stop_token().stop_requested()) throw stopped{};
         const batch one = slice_rows(rows, row, 1);
-        const call_result alone = co_await call_model(about, one, no_retries, 1);
+        const call_result alone = co_await call_model(about, one, error_policy(), 1);
         if (alone.loss.empty()) continue;
         output.culprit =
             first_row_of(one, "the batch with this row " + loss + "; so does the row alone, which `skip_errors` would leave out");
@@ -94,8 +93,7 @@ COVEY_INLINE task<task_output> model_instance::find_columns(context* about, std:
     task_output output;
     try {
         if (m_is_broken) co_await replace_model(about);
-        task<batch> applying = m_model->apply(empty_batch(load_schema(schema)), about);
-        const batch returned = co_await std::move(applying);
+        const batch returned = co_await m_model->apply(empty_batch(load_schema(schema)), about);
         if (returned != nullptr) output.schema = save_schema(plain_schema(*returned->schema()));
     } catch (const std::exception&) {
         // A model need not accept a batch without rows. The result then has no columns.
@@ -172,9 +170,7 @@ COVEY_INLINE task<task_output> model_instance::run_batches(context* about, slice
     }
     output.counts.push_back(counts);
     if (counts.rows == 0) co_return output;
-    const ordering unordered;
-    block stored = co_await store_block(std::move(results), unordered, 0, sizes.batch_bytes());
-    output.blocks.push_back(std::move(stored));
+    output.blocks.push_back(co_await store_block(std::move(results), ordering(), 0, sizes.batch_bytes()));
     co_return output;
 }
 

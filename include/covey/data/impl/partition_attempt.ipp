@@ -101,16 +101,13 @@ public:
             if (returned.schema.empty()) {
                 const std::shared_ptr<running_pool> pool = co_await m_stage.run().pools.get(part.pool_id);
                 const slice_group no_rows{schema};
-                task<task_output> asking =
-                    pool->instances.call_with<&model_instance::run>({.idempotent = true}, no_rows, sizes, part.pool->on_error);
-                returned = co_await std::move(asking);
+                returned = co_await pool->call_with<&model_instance::run>({.idempotent = true}, no_rows, sizes, part.pool->on_error);
             }
             task_spec spec{
                 .input_id = not_counted, .steps = part.steps, .output = {.what = sink::kind::count, .id = not_counted}, .sizes = sizes};
             task_feed feed{{slice_group{returned.schema}}, true};
             std::vector<byte_object> near;
-            task<started_task> following = remote({.idempotent = true}, fn<start_task>, moved(spec), moved(feed), std::move(near));
-            const started_task started = co_await std::move(following);
+            const started_task started = co_await remote({.idempotent = true}, fn<start_task>, moved(spec), moved(feed), std::move(near));
             // An aggregate without keys has a row even then, which the next stage makes itself only for input without columns.
             schema = started.output.rows == 0 ? started.output.schema : std::string();
         }
@@ -199,8 +196,7 @@ private:
         m_result.skipped.insert(m_result.skipped.end(), output.skipped.begin(), output.skipped.end());
         m_result.failed.insert(m_result.failed.end(), output.failed.begin(), output.failed.end());
         for (const operator_counts& each : output.counts) {
-            auto at =
-                std::find_if(m_result.counts.begin(), m_result.counts.end(), [&each](const auto& known) { return known.id == each.id; });
+            auto at = std::ranges::find(m_result.counts, each.id, &operator_counts::id);
             if (at == m_result.counts.end()) at = m_result.counts.insert(at, operator_counts{each.id});
             *at = {each.id, at->rows + each.rows, at->bytes + each.bytes, at->busy + each.busy, at->outcomes};
             at->outcomes.add(each.outcomes);
@@ -223,9 +219,7 @@ private:
             m_result.rows += each.rows();
             m_digest += each.digest;
             if (known == each.rows()) continue;
-            task<std::vector<batch>> fetching = fetch_slice(each.slice_of(known, each.rows()), schema, true);
-            std::vector<batch> rows = co_await std::move(fetching);
-            std::ranges::move(rows, std::back_inserter(m_held));
+            std::ranges::move(co_await fetch_slice(each.slice_of(known, each.rows()), schema, true), std::back_inserter(m_held));
             m_held_bytes += each.bytes();
             if (m_held_bytes >= m_held_bytes_max) co_await hand_over();
         }
@@ -234,8 +228,7 @@ private:
     task<void> hand_over() {
         if (m_held.empty()) co_return;
         m_delivered.all = {m_result.rows, m_digest};
-        std::vector<batch> rows = std::exchange(m_held, {});
-        co_await m_consumer->take(m_index, std::move(rows), std::exchange(m_held_bytes, 0));
+        co_await m_consumer->take(m_index, std::exchange(m_held, {}), std::exchange(m_held_bytes, 0));
     }
 
     /// This attempt may go on where an earlier one has ended only if it has given the same rows up to there. `known` of those are in the
@@ -244,8 +237,7 @@ private:
         if (m_result.rows + known < m_delivered.all.count || !m_stage.output().has_digests) co_return;
         std::uint64_t digest = m_digest + next->digest;
         if (known < next->rows()) {
-            task<std::vector<batch>> fetching = fetch_slice(next->slice_of(0, known), schema, true);
-            const std::vector<batch> repeated = co_await std::move(fetching);
+            const std::vector<batch> repeated = co_await fetch_slice(next->slice_of(0, known), schema, true);
             digest = m_digest;
             std::int64_t position = m_result.rows;
             for (const batch& rows : repeated) digest += digest_rows(*rows, std::exchange(position, position + rows->num_rows()));
@@ -359,7 +351,7 @@ private:
             std::vector<task<task_output>> requests;
             for (; at < input->rows() && std::ssize(requests) < requests_max; at += step) {
                 const slice_group rows{*schema, {input->slice_of(at, std::min(at + step, input->rows()))}};
-                requests.push_back(unless_failed(state.pool->instances.call_with<&model_instance::run>({}, rows, sizes, on_error)));
+                requests.push_back(unless_failed(state.pool->call_with<&model_instance::run>({}, rows, sizes, on_error)));
             }
             std::vector<task_output> outputs;
             std::shared_ptr<task_output> failure;

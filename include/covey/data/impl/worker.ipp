@@ -186,7 +186,6 @@ private:
     std::int64_t scan_batch_bytes() const {
         constexpr std::int64_t column_bytes = 128 << 10;
         const scan_input& scan = *m_spec.scan;
-        const auto is_function = [](const step& each) { return std::holds_alternative<function_step>(each.what); };
         const auto is_local = [](const split& each) { return each.file.path.starts_with('/'); };
         const bool prefers_small = scan.format == file_format::parquet && m_spec.output.order.what == ordering::kind::hash &&
                                    std::ranges::none_of(m_spec.steps, is_function) && std::ranges::all_of(scan.splits, is_local);
@@ -338,8 +337,7 @@ private:
             const slice_group& side = sides->at(next++);
             const schema_ptr schema = load_schema(side.schema);
             for (const slice& each : side.slices) {
-                task<std::vector<batch>> fetching = m_input.fetch_one(schema, each);
-                const std::vector<batch> batches = co_await std::move(fetching);
+                const std::vector<batch> batches = co_await m_input.fetch_one(schema, each);
                 for (const batch& rows : batches) m_operators[i]->push(rows);
             }
         }
@@ -415,11 +413,9 @@ private:
         const std::int64_t page_bytes =
             to.order.what == ordering::kind::none ? std::min(m_spec.sizes.batch_bytes(), m_buffered_bytes) : shuffle_page_bytes;
         const std::uint64_t seed = hash_combine(hash_combine(0, m_spec.partition), static_cast<std::uint64_t>(m_rows));
-        std::vector<batch> batches = std::exchange(m_buffered, {});
         m_buffered_bytes = 0;
         if (m_has_spilled || m_input.has_read_disk) release_unused_memory();
-        task<block> storing = store_block(std::move(batches), to.order, seed, page_bytes);
-        block stored = co_await std::move(storing);
+        block stored = co_await store_block(std::exchange(m_buffered, {}), to.order, seed, page_bytes);
         stored.digest = std::exchange(m_buffered_digest, 0);
         if (to.what == sink::kind::store && !service->admit(to.set, stored.bytes(), to.resident_max)) {
             m_has_spilled = true;
@@ -455,8 +451,7 @@ COVEY_INLINE task<started_task> start_task(task_spec spec, task_feed feed, std::
     near.clear();
     const auto runner = std::make_shared<task_runner>(std::move(spec));
     started_task started;
-    task<task_output> running = runner->run(std::move(feed));
-    started.output = co_await std::move(running);
+    started.output = co_await runner->run(std::move(feed));
     if (started.output.then == task_output::state::done) co_return started;
     try {
         started.rest = co_await spawn_here<paused_task>(runner);

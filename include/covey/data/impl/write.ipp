@@ -26,18 +26,16 @@ inline task<void> write_one_file(std::shared_ptr<execution> run, std::int64_t me
     std::int64_t written = 0;
     stream<batch> from = stream_run(std::move(run));
     while (const std::optional<batch> rows = co_await from.next()) {
-        auto write = [&] {
+        co_await blocking([&] {
             if (writer == nullptr) writer = open_writer(*how, path, (*rows)->schema(), buffer_bytes);
             writer->write(*rows);
-        };
-        co_await blocking(write);
+        });
         written += (*rows)->num_rows();
     }
-    auto finish = [&] {
+    co_await blocking([&] {
         writer->finish();
         to->accept(0, path, written);
-    };
-    co_await blocking(finish);
+    });
 }
 
 struct staged_paths final : partition_consumer {
@@ -79,7 +77,7 @@ inline partition_errors errors_of(const partition_result& result) {
 
 /// Counts a retry, without what the steps before its operator have skipped, for which the original partition has accounted. The rows that
 /// those have not given again stay failed.
-inline partition_errors record_retry(execution& run, environment& env, partition_result result, const retried_rows& only) {
+inline partition_errors record_retry(execution& run, partition_result result, const retried_rows& only) {
     if (result.failed.size() > skipped_max) {  // a task lists no more, so some that are still missing would count as written
         const auto first = std::ranges::find_if(result.failed, [](const failed_row& each) { return each.id != not_counted; });
         bad_record cause = first == result.failed.end() ? bad_record() : first->record;
@@ -98,23 +96,22 @@ inline partition_errors record_retry(execution& run, environment& env, partition
     partition_errors errors = errors_of(result);
     errors.is_total = errors.is_total || absent.size() == only.hashes.size();
     if (!absent.empty()) {
-        env.log(log_level::warning, "the output lacks " + std::to_string(absent.size()) +
-                                        " rows that have failed in an earlier run, because the steps before \"" +
-                                        run.what.operators[only.id].name +
-                                        "\" have not given them again; run again, or write with `overwrite` to compute all rows");
+        run.env.log(log_level::warning, "the output lacks " + std::to_string(absent.size()) +
+                                            " rows that have failed in an earlier run, because the steps before \"" +
+                                            run.what.operators[only.id].name +
+                                            "\" have not given them again; run again, or write with `overwrite` to compute all rows");
         std::ranges::copy(absent, std::back_inserter(errors.failed[only.id]));
     }
     if (only.is_committed) {
-        run.record_repeated(env, std::move(result));
+        run.record_repeated(std::move(result));
     } else {
-        run.record(env, result);
+        run.record(result);
     }
     return errors;
 }
 
 /// `retries` are the partitions of the stage that compute only some of their rows.
 inline task<void> write_partitions(execution* run, stage* last, output_transaction* to, std::map<std::size_t, retried_rows> retries) {
-    environment& env = service_host::of(co_await get_context()).calls().env();
     const std::map<std::size_t, std::int64_t> finished = to->finished();
     run->record(to->skipped_earlier());
     run->columns_of_models->prefer(to->pool_columns());
@@ -131,20 +128,18 @@ inline task<void> write_partitions(execution* run, stage* last, output_transacti
         staged_paths paths(to, only == nullptr ? index : only->partition);
         const std::size_t original = only == nullptr ? index : only->original;
         const partition_result result = co_await last->run_partition(original, &paths, only);
-        if (only == nullptr) run->record(env, result);
-        const partition_errors errors = only == nullptr ? errors_of(result) : record_retry(*run, env, result, *only);
-        auto accept = [&] {
+        if (only == nullptr) run->record(result);
+        const partition_errors errors = only == nullptr ? errors_of(result) : record_retry(*run, result, *only);
+        co_await blocking([&] {
             run->check_model_columns();
             to->set_pool_columns(run->columns_of_models->in_use());
             to->set_columns(last->schema());
             to->accept_files(paths.partition, result.files, errors);
-        };
-        co_await blocking(accept);
+        });
     };
     co_await last->for_partitions(0, count, write);
     if (finished.empty()) co_await last->find_columns();
-    auto set_columns = [&] { to->set_columns(last->schema()); };
-    co_await blocking(set_columns);
+    co_await blocking([&] { to->set_columns(last->schema()); });
     co_await run->pools.stop();
 }
 
@@ -158,21 +153,20 @@ inline void check_some_passed(execution& run, output_transaction& to) {
 
 /// Stages the files of a folder or table, and returns what their commit adds to its ledger.
 inline task<ledger_change> write_folder(std::shared_ptr<execution> run, output_transaction* to, const output_request* request) {
-    environment& env = service_host::of(co_await get_context()).calls().env();
     co_await list_inputs(run.get());
     std::optional<feed_run> feed;
-    auto look_back = [&] {
+    co_await blocking([&] {
         check_own_output(*run, request->path);
         to->set_inputs(std::to_string(run->fingerprint));
         if (request->resume && !to->is_committed()) continue_write(*run, *to);
         if (request->is_feed()) feed.emplace(*run, *request, to->read_ledger(), to->has_rows());
-    };
-    co_await blocking(look_back);
+    });
     if (to->is_committed()) {
-        env.log(log_level::warning, comparable_path(request->path) + " is finished, so nothing runs; set `overwrite` to compute it again");
+        run->env.log(log_level::warning,
+                     comparable_path(request->path) + " is finished, so nothing runs; set `overwrite` to compute it again");
         co_return ledger_change();
     }
-    stage_preparer preparer(run, env);
+    stage_preparer preparer(run);
     if (feed) co_await feed->review(&preparer);
     const bool has_work = !feed || feed->has_work();
     bound_branches branches;
@@ -231,7 +225,7 @@ inline task<bool> find_types(physical_plan what, run_options options, run_histor
     try {
         co_await coordinate(run, count_partitions(run));
     } catch (const data_error&) {
-        if (!run->should_start_again(service_host::of(here).calls().env(), *history)) throw;
+        if (!run->should_start_again(*history)) throw;
         co_return true;
     }
     co_return false;
@@ -240,12 +234,10 @@ inline task<bool> find_types(physical_plan what, run_options options, run_histor
 /// Returns false if it must start again.
 inline task<bool> try_write(plan what, output_request request, run_options options, run_history* history) {
     const task_context& here = co_await get_context();
-    environment& env = service_host::of(here).calls().env();
     const sink output{.what = sink::kind::file, .format = request.how};
     auto run = std::make_shared<execution>(here, optimize(what, output, output_name(request), &request), options, *history);
     identify(*run, request);
-    auto begin = [&request] { return begin_output(request); };
-    const std::unique_ptr<output_transaction> to = co_await blocking(begin);
+    const std::unique_ptr<output_transaction> to = co_await blocking([&request] { return begin_output(request); });
     std::exception_ptr untyped;
     try {
         if (to->is_single_file()) run = plan_stream(here, what, options, *history);
@@ -258,34 +250,31 @@ inline task<bool> try_write(plan what, output_request request, run_options optio
         } else {
             change = co_await coordinate(run, write_folder(run, to.get(), &request));
         }
-        auto commit = [&] {
+        co_await blocking([&] {
             if (to->is_single_file()) {
                 check_own_output(*run, request.path);
                 check_some_passed(*run, *to);
             }
             to->commit(change);
-        };
-        co_await blocking(commit);
+        });
         co_return true;
     } catch (const data_error& failure) {
         if (!run->columns_of_models->change().empty()) to->discard_staged();
         to->abort();
-        if (run->should_start_again(env, *history)) co_return false;
+        if (run->should_start_again(*history)) co_return false;
         if (dynamic_cast<const untyped_column*>(&failure) == nullptr || !run->columns_of_models->has_untyped()) throw;
         untyped = std::current_exception();
     } catch (...) {
         to->abort();  // here, because a cancelled coroutine cannot await the blocking pool
         throw;
     }
-    const bool has_more_types = co_await find_types(run->what, options, history);
-    if (!has_more_types) std::rethrow_exception(untyped);
+    if (!co_await find_types(run->what, options, history)) std::rethrow_exception(untyped);
     co_return false;
 }
 
 inline task<void> write_output(plan what, output_request request, run_options options) {
     const bool has_own_keys = !request.how.partition_by.empty();
-    auto adopt = [&request] { adopt_format(request); };
-    co_await blocking(adopt);
+    co_await blocking([&request] { adopt_format(request); });
     const std::vector<std::string>& keys = request.how.partition_by;
     const std::vector<sort_key> order(keys.begin(), keys.end());
     if (!keys.empty()) what = make_plan(step::operation(cluster_step{order}), {what});
