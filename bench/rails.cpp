@@ -1,7 +1,7 @@
 // The peers of rdma.py: `rdma_program CASE MIB REPEAT` prints the seconds of both sides for each round.
 // COVEY_BENCH_RAILS lists this host's addresses, with commas, on which libfabric's tcp provider listens.
+#include <covey/core/detail/setting_text.hpp>
 #include <covey/covey.hpp>
-#include <covey/fabric/detail/host.hpp>
 #include <covey/fabric/objects.hpp>
 #include <covey/object/range.hpp>
 
@@ -110,7 +110,7 @@ task<int> run(peer& self) {
 
 int main(int argc, char** argv) {
     const char* const addresses = std::getenv("COVEY_BENCH_RAILS");  // NOLINT(concurrency-mt-unsafe)
-    for (const std::string& each : covey::detail::listed_cards(addresses != nullptr ? addresses : "127.0.0.1"))
+    for (const std::string& each : covey::detail::split_list(addresses != nullptr ? addresses : "127.0.0.1"))
         rails::ports().push_back(std::make_shared<const covey::fabric::port>(covey::fabric::port_options{"tcp;ofi_rxm", each}));
     rails::use_rails(rails::ports().size());
     const int code = covey::run(argc, argv, rails::run);

@@ -111,9 +111,7 @@ public:
     const std::string& why_no_gpus() const noexcept;
 
     /// Fills `to`, from its element `at` on.
-    task<void> read(remote_memory from, std::shared_ptr<const region> to, std::size_t at = 0) const;
-    /// The same, with limits.
-    task<void> read(remote_memory from, std::shared_ptr<const region> to, std::size_t at, read_limits limits) const;
+    task<void> read(remote_memory from, std::shared_ptr<const region> to, std::size_t at = 0, read_limits limits = {}) const;
     /// All of `to` gets what is in `from`, from `at` on. When it ends the other side has received the bytes, but on verbs they may
     /// still be in its card. To tell the owner that they are in memory, write the last part with `write_with_immediate`.
     task<void> write(std::shared_ptr<const region> from, remote_memory to, std::size_t at = 0) const;

@@ -170,7 +170,7 @@ void try_transfer(const covey::fabric::port& port) {
 finding look_at_fabric() {
 #ifdef COVEY_HAVE_FABRIC
     const char* const variable = std::getenv("COVEY_RDMA_DEVICE");
-    const std::vector<std::string> listed = covey::detail::listed_cards(variable != nullptr ? variable : "");
+    const std::vector<std::string> listed = covey::detail::split_list(variable != nullptr ? variable : "");
     const std::string device = listed.empty() ? "" : listed.front();
     if (covey::detail::folded(device) == "none") return {"RDMA", verdict::good, "turned off by COVEY_RDMA_DEVICE"};
     if (device.empty() && !covey::detail::has_rdma_card()) return {"RDMA", verdict::note, "no card", "objects go through TCP"};

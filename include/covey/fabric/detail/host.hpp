@@ -1,8 +1,6 @@
 // What the host offers for RDMA, found without starting libfabric.
 #pragma once
 
-#include <covey/core/detail/setting_text.hpp>
-
 #include <glob.h>
 #include <linux/capability.h>
 #include <sys/resource.h>
@@ -20,13 +18,6 @@
 
 namespace covey::detail {
 
-inline bool any_path_matches(const char* pattern) noexcept {
-    glob_t found{};
-    const bool matches = ::glob(pattern, GLOB_NOSORT, nullptr, &found) == 0;
-    ::globfree(&found);
-    return matches;
-}
-
 inline std::vector<std::string> matching_paths(const char* pattern) {
     glob_t found{};
     std::vector<std::string> paths;
@@ -34,6 +25,8 @@ inline std::vector<std::string> matching_paths(const char* pattern) {
     ::globfree(&found);
     return paths;
 }
+
+inline bool any_path_matches(const char* pattern) { return !matching_paths(pattern).empty(); }
 
 /// Returns the start of a file in /proc or /sys; empty if it cannot be read.
 inline std::string read_kernel_file(const std::string& path) {
@@ -46,17 +39,6 @@ inline std::string read_kernel_file(const std::string& path) {
 }
 
 inline bool has_rdma_card() noexcept { return any_path_matches("/sys/class/infiniband/*") || any_path_matches("/sys/class/cxi/*"); }
-
-/// Splits the value of COVEY_RDMA_DEVICE at its commas.
-inline std::vector<std::string> listed_cards(const std::string& list) {
-    std::vector<std::string> cards;
-    for (std::size_t at = 0; at < list.size();) {
-        const std::size_t end = std::min(list.find(',', at), list.size());
-        if (const std::string_view card = trim(std::string_view(list).substr(at, end - at)); !card.empty()) cards.emplace_back(card);
-        at = end + 1;
-    }
-    return cards;
-}
 
 /// The efa and opx providers need libfabric's memory monitor for internal buffers.
 inline bool needs_memory_monitor() noexcept {

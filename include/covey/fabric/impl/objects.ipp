@@ -1,5 +1,6 @@
 #pragma once
 
+#include <covey/core/detail/setting_text.hpp>
 #include <covey/fabric/detail/host.hpp>
 #include <covey/fabric/impl/object_carrier.hpp>
 #include <covey/fabric/objects.hpp>
@@ -40,7 +41,7 @@ inline std::vector<std::string> cards_beside(const provider& first) {
 /// Opens the cards of a list with commas, or else the best one and those like it. Throws errc::unreachable if none opens.
 inline port_list open_cards(const std::string& list, bool is_flag_set, std::string& errors) {
     port_options options{.provider = {}, .address = {}, .device = {}, .hardware_only = true, .allow_unenforced_access = is_flag_set};
-    std::vector<std::string> devices = detail::listed_cards(list);
+    std::vector<std::string> devices = detail::split_list(list);
     port_list ports;
     if (devices.empty()) {
         ports.push_back(std::make_shared<const port>(options));

@@ -326,9 +326,6 @@ inline std::shared_ptr<transfer> make_transfer(transfer::kind what, remote_memor
     return t;
 }
 
-COVEY_INLINE task<void> port::read(remote_memory from, std::shared_ptr<const region> to, std::size_t at) const {
-    return read(std::move(from), std::move(to), at, {});
-}
 COVEY_INLINE task<void> port::read(remote_memory from, std::shared_ptr<const region> to, std::size_t at, read_limits limits) const {
     if (!to->m_registered->is_writable) throw error(errc::bad_argument, "cannot read into a read-only region: share writable memory");
     const auto bytes = static_cast<std::size_t>(from.bytes);

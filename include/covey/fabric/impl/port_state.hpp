@@ -36,9 +36,6 @@ struct region::registration {
     bool is_writable = true;
     bool is_exposed = false;  // counted in `exposed_regions`
 
-    registration() = default;
-    registration(const registration&) = delete;
-    registration& operator=(const registration&) = delete;
     ~registration();
     void* descriptor() const noexcept { return fi_mr_desc(memory.get()); }
 };
@@ -164,9 +161,6 @@ struct port::state {
     std::thread thread;
 
     explicit state(const port_options& options) { open(options); }
-    state(const state&) = delete;
-    state& operator=(const state&) = delete;
-    ~state() = default;
 
     /// Regions may still be there after it.
     void close() {

@@ -178,10 +178,8 @@ COVEY_INLINE std::vector<provider> providers() {
         });
         if (!is_known) all.push_back(std::move(p));
     }
-    const auto order = [](const provider& p) {
-        return std::tuple(rank_of(p.name), std::string_view(p.device), std::string_view(p.address));
-    };
-    std::sort(all.begin(), all.end(), [&](const provider& a, const provider& b) { return order(a) < order(b); });
+    std::ranges::sort(
+        all, {}, [](const provider& p) { return std::tuple(rank_of(p.name), std::string_view(p.device), std::string_view(p.address)); });
     return all;
 }
 
