@@ -18,8 +18,6 @@ public:
     static constexpr std::size_t grain = 256;  // what CUDA aligns its own allocations to
 
     region(device on, std::size_t bytes);
-    region(const region&) = delete;
-    region& operator=(const region&) = delete;
     ~region();
 
     device on() const noexcept { return m_device; }

@@ -180,7 +180,7 @@ public:
                       "covey: a copy needs equal element types and a non-const destination");
         static_assert(into.is_device || out_of.is_device, "covey: one side of a copy is in the memory of a device; use std::copy");
         std::shared_ptr<std::byte> block = detail::copy_in_order(*m_state, into.all, out_of.all);
-        if constexpr (into.is_device || detail::is_pinned<std::remove_cvref_t<To>>) {
+        if constexpr (into.is_device || detail::is_a<std::remove_cvref_t<To>, pinned_buffer>) {
             return idle();
         } else {
             return arriving(m_state, std::move(block), into.all.data, out_of.all.bytes);

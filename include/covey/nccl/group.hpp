@@ -27,18 +27,16 @@ class batch {
 public:
     /// Every rank has, in each place, the sum (or what `how` makes) of what all had there.
     template <class R, class Reduction>
-    void all_reduce(const R& all, Reduction how) {
+    void all_reduce(const R& all, [[maybe_unused]] Reduction how) {
         const auto m = take<R, Reduction>(covey::detail::collective::all_reduce, all, 0);
         put([m, op = detail::operator_of<Reduction>()](ncclComm_t c, cudaStream_t in) {
             return ncclAllReduce(m.data, m.data, m.count, m.type, op, c, in);
         });
-        static_cast<void>(how);
     }
     /// As all_reduce, but only this rank's part has the result; the other elements are undefined then.
     template <class R, class Reduction>
-    void reduce_scatter(const R& all, Reduction how) {
+    void reduce_scatter(const R& all, [[maybe_unused]] Reduction how) {
         const auto m = take<R, Reduction>(covey::detail::collective::reduce_scatter, all, 0);
-        static_cast<void>(how);
         if (m.count % m_ranks == 0) {
             return put([m, each = m.count / m_ranks, mine = m.part(m_rank, m_ranks).data, op = detail::operator_of<Reduction>()](
                            ncclComm_t c, cudaStream_t in) { return ncclReduceScatter(m.data, mine, each, m.type, op, c, in); });
@@ -111,10 +109,7 @@ private:
             return {m.all.data, count, sizeof(element), detail::type_of<element>(), 1};
         }
     }
-    template <class F>
-    void put(F f) {
-        m_bundle.all.emplace_back(std::move(f));
-    }
+    void put(detail::bundle::function f) { m_bundle.all.push_back(std::move(f)); }
     void put_broadcast(const detail::piece& m, std::size_t root) {
         put([m, from = static_cast<int>(root)](ncclComm_t c, cudaStream_t in) {
             return ncclBroadcast(m.data, m.data, m.count, m.type, from, c, in);

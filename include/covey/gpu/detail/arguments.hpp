@@ -31,22 +31,10 @@ struct memory_of_type {
     memory all;
 };
 
-template <class T>
-inline constexpr bool is_buffer = false;
-template <class T>
-inline constexpr bool is_buffer<buffer<T>> = true;
-template <class T>
-inline constexpr bool is_constant = false;
-template <class T>
-inline constexpr bool is_constant<constant_buffer<T>> = true;
-template <class T>
-inline constexpr bool is_view = false;
-template <class T>
-inline constexpr bool is_view<view<T>> = true;
-template <class T>
-inline constexpr bool is_pinned = false;
-template <class T>
-inline constexpr bool is_pinned<pinned_buffer<T>> = true;
+template <class T, template <class> class Of>
+inline constexpr bool is_a = false;
+template <class T, template <class> class Of>
+inline constexpr bool is_a<Of<T>, Of> = true;
 
 template <class T>
 void* address(T* data) noexcept {
@@ -56,17 +44,17 @@ void* address(T* data) noexcept {
 template <class Object>
 auto memory_of(Object& o) noexcept {
     using type = std::remove_cv_t<Object>;
-    if constexpr (is_buffer<type>) {
+    if constexpr (is_a<type, buffer>) {
         using element = std::remove_pointer_t<decltype(o.data())>;
         return memory_of_type<element, true>{
             {o.data(), o.bytes(), memory::place::device, nullptr, o.home(), static_cast<view<element>>(o).on}};
-    } else if constexpr (is_constant<type>) {
+    } else if constexpr (is_a<type, constant_buffer>) {
         using element = std::remove_pointer_t<decltype(o.data())>;
         return memory_of_type<element, true>{{address(o.data()), o.bytes(), memory::place::device, o.owner(), nullptr, o.on()}};
-    } else if constexpr (is_view<type>) {
+    } else if constexpr (is_a<type, view>) {
         using element = std::remove_pointer_t<decltype(o.data)>;
         return memory_of_type<element, true>{{address(o.data), o.size * sizeof(element), memory::place::device, nullptr, nullptr, o.on}};
-    } else if constexpr (is_pinned<type>) {
+    } else if constexpr (is_a<type, pinned_buffer>) {
         using element = std::remove_pointer_t<decltype(o.data())>;
         return memory_of_type<element, false>{{o.data(), o.size() * sizeof(element), memory::place::pinned, o.owner()}};
     } else {
@@ -114,7 +102,7 @@ void launch_in_order(stream_state& in, const void* kernel, dim3 blocks, dim3 thr
 template <class Param, class Arg>
 inline constexpr bool fits_parameter = std::is_convertible_v<Arg, Param>;
 template <class Arg>
-inline constexpr bool is_in_device = is_buffer<std::remove_cvref_t<Arg>> || is_constant<std::remove_cvref_t<Arg>>;
+inline constexpr bool is_in_device = is_a<std::remove_cvref_t<Arg>, buffer> || is_a<std::remove_cvref_t<Arg>, constant_buffer>;
 template <class Param, class Arg>
     requires is_in_device<Arg>
 inline constexpr bool fits_parameter<Param, Arg> = std::is_convertible_v<decltype(std::declval<Arg>().data()), Param>;
@@ -128,24 +116,21 @@ Param kernel_argument(Arg&& arg) {
     }
 }
 template <class Arg>
-stream_state* home_of(const Arg& arg) noexcept {
-    if constexpr (is_buffer<Arg>) {
+stream_state* home_of([[maybe_unused]] const Arg& arg) noexcept {
+    if constexpr (is_a<Arg, buffer>) {
         return arg.home();
     } else {
-        static_cast<void>(arg);
         return nullptr;
     }
 }
 
 /// What a kernel reads and nobody else keeps for it. Made before it is launched: from then on nothing may fail.
 template <class Arg>
-std::unique_ptr<kept> keep_constant(const stream_state& in, const Arg& arg) {
-    if constexpr (is_constant<Arg>) {
+std::unique_ptr<kept> keep_constant([[maybe_unused]] const stream_state& in, [[maybe_unused]] const Arg& arg) {
+    if constexpr (is_a<Arg, constant_buffer>) {
         check_home(in, arg.on());
         return std::make_unique<kept>(arg.owner());
     } else {
-        static_cast<void>(in);
-        static_cast<void>(arg);
         return nullptr;
     }
 }

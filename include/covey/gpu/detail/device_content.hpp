@@ -35,8 +35,6 @@ public:
     explicit device_content(buffer<std::byte> all);
     /// Room for so many that are to come. `is_direct`: in an arena of its own if there is room for one, so that cards can write to it.
     device_content(std::size_t bytes, device on, bool is_direct);
-    device_content(const device_content&) = delete;
-    device_content& operator=(const device_content&) = delete;
     ~device_content() override;
 
     device on() const noexcept { return m_streams->in.on(); }

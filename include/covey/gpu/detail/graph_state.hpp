@@ -11,8 +11,6 @@ namespace covey::gpu::detail {
 class graph_state {
 public:
     explicit graph_state(device on) noexcept : m_device(on) {}
-    graph_state(const graph_state&) = delete;
-    graph_state& operator=(const graph_state&) = delete;
     /// Not while the device is at work on it: each launch keeps it.
     ~graph_state();
 

@@ -32,9 +32,6 @@ public:
     /// How long it relies on being told.
     static constexpr std::chrono::milliseconds trusts_for{10};
 
-    reactor() noexcept = default;
-    reactor(const reactor&) = delete;
-    reactor& operator=(const reactor&) = delete;
     ~reactor() { close(); }
 
     /// That of the process. It is closed at exit and never destroyed, so that who still uses it then is refused.

@@ -50,8 +50,6 @@ public:
     stream_state(device on, cudaStream_t theirs) noexcept : m_device(on), m_handle(theirs), m_is_ours(false) {}
     /// What is put into it does not run, but is written down for a graph, until `end_capture`.
     stream_state(device on, captured& into);
-    stream_state(const stream_state&) = delete;
-    stream_state& operator=(const stream_state&) = delete;
     ~stream_state();
 
     device on() const noexcept { return m_device; }

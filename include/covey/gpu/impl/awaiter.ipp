@@ -9,9 +9,7 @@
 
 namespace covey::gpu::detail {
 
-// Not inlined into the coroutine: Clang before 19 would keep its locals in the frame, which may be gone (llvm 56301).
-COVEY_NOINLINE COVEY_INLINE void passage_awaiter::wait_for(const stream_state::mark& at, std::coroutine_handle<> self,
-                                                           const task_context& context) {
+COVEY_INLINE void passage_awaiter::wait_for(const stream_state::mark& at, std::coroutine_handle<> self, const task_context& context) {
     if (context.scheduler == nullptr) covey::detail::throw_no_scheduler("awaiting a stream");
     m_waiter = self;
     m_kept_before = at.kept_before;
@@ -49,7 +47,7 @@ COVEY_INLINE void passage_awaiter::await_resume() {
     if (m_context->stop.stop_requested()) throw stopped{};
 }
 
-COVEY_NOINLINE COVEY_INLINE void stream_awaiter::suspend(std::coroutine_handle<> self, const task_context& context) {
+COVEY_INLINE void stream_awaiter::suspend(std::coroutine_handle<> self, const task_context& context) {
     m_mark = m_stream->record();
     wait_for(m_mark, self, context);
 }

@@ -136,8 +136,7 @@ COVEY_INLINE task<std::pair<bytes_view, std::shared_ptr<const void>>> device_con
     const view<const std::byte> from{m_all.data() + where.first, where.bytes, on()};
     m_streams->out.copy(copy, from);
     m_streams->out.keep(shared_from_this());  // also if the await gives up
-    const event done = m_streams->out.record();
-    co_await done;
+    co_await m_streams->out.record();
     const bytes_view bytes(copy.data(), where.bytes);
     co_return std::pair<bytes_view, std::shared_ptr<const void>>(bytes, copy.owner());
 }
@@ -180,8 +179,7 @@ COVEY_INLINE task<void> device_content::copy_from(const device_content& other) {
     const view<std::byte> to = m_all;
     m_streams->in.copy(to, other.all());
     m_streams->in.keep(std::pair(shared_from_this(), other.shared_from_this()));
-    const event done = m_streams->in.record();
-    co_await done;
+    co_await m_streams->in.record();
 }
 
 COVEY_INLINE covey::detail::part_taker::room device_content::make_room(std::size_t part) {
@@ -196,8 +194,7 @@ COVEY_INLINE task<void> device_content::take(std::size_t part, room in) {
     const view<std::byte> to = m_all.part(object_part::at(part, m_all.size()).first, from.size());
     m_streams->in.copy(to, from);
     m_streams->in.keep(shared_from_this());
-    const event done = m_streams->in.record();
-    co_await done;
+    co_await m_streams->in.record();
     m_parts[part].set();
 }
 
@@ -213,8 +210,7 @@ COVEY_INLINE task<std::shared_ptr<object_state>> put_on_device(buffer<std::byte>
     if (all.size() == 0) co_return co_await covey::detail::put_bytes({});
     covey::detail::objects& home = *covey::detail::objects::of(covey::detail::calls_of(co_await get_context()));
     const std::size_t bytes = all.size();
-    const enqueued before(all.home()->shared_from_this());
-    co_await before;
+    co_await enqueued(all.home()->shared_from_this());
     const auto content = std::make_shared<const device_content>(std::move(all));
     const bool is_pooled = content->is_pooled();
     std::shared_ptr<object_state> made = home.add(content, bytes);
@@ -260,8 +256,7 @@ COVEY_INLINE task<std::shared_ptr<const device_content>> get_on_device(std::shar
     if (std::shared_ptr<const device_content> there = find_on_device(*of, on, other)) co_return there;
     const async_mutex::guard turn = co_await of->copying().lock();
     if (std::shared_ptr<const device_content> there = find_on_device(*of, on, other)) co_return there;
-    bool is_direct = false;
-    if (other == nullptr) is_direct = co_await comes_directly(*of);
+    const bool is_direct = other == nullptr && co_await comes_directly(*of);
     const auto made = std::make_shared<device_content>(static_cast<std::size_t>(of->bytes()), on, is_direct);
     {
         content_in_progress progress{*made};

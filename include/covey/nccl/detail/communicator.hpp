@@ -28,8 +28,6 @@ public:
 
     /// Begins to connect; `state` is ncclInProgress until it is.
     communicator(device on, const ncclUniqueId& id, int ranks, int rank);
-    communicator(const communicator&) = delete;
-    communicator& operator=(const communicator&) = delete;
     ~communicator() { end(false); }
 
     /// Calls `f(ncclComm_t)`, which gives an ncclResult_t, and gives that; ncclRemoteError after `abort`.
