@@ -19,7 +19,6 @@ struct graph_options {
     /// Maximum number of concurrent runs; further calls wait. It is lowered to 512 divided by the number of edges.
     std::uint32_t in_flight = 8;
 };
-static_assert(std::is_trivially_destructible_v<graph_options>);
 
 /// A connected graph. Copies share it, and it keeps its actors alive. Use it on the peer that connected it. Thread-safe.
 template <edge_value In, edge_value... Outs>

@@ -30,7 +30,7 @@ public:
     /// Records one iteration with that counter, and returns the value that stops the loop, or null.
     using body = function_ref<const value_handle*(value_handle)>;
 
-    recorder() : m_number(++last_number()) { m_graph.stages.emplace_back(); }
+    recorder() : m_number(++last_number) { m_graph.stages.emplace_back(); }
 
     /// Throws errc::bad_argument unless a call may read this value now.
     value_id check(const value_handle& handle) const {
@@ -92,10 +92,6 @@ public:
 
 private:
     [[noreturn]] static void refuse(const std::string& why) { throw error(errc::bad_argument, "flow::recording: " + why); }
-    static std::atomic<std::uint64_t>& last_number() noexcept {
-        static std::atomic<std::uint64_t> number{0};
-        return number;
-    }
 
     value_id add_value(recorded_value value) {
         if (m_graph.values.size() == none) refuse("it has too many values; record one iteration with `repeat`");
@@ -170,6 +166,7 @@ private:
         if (second.stop != first.stop || second.carried != first.carried) differs("its results");
     }
 
+    static inline std::atomic<std::uint64_t> last_number{0};
     std::uint64_t m_number;
     recorded_graph m_graph;
     std::uint32_t m_iterations = 0;  // that have been recorded

@@ -37,16 +37,6 @@ inline task<void> rethrow(task<outcome> edge) {
     if (result) result->rethrow();
 }
 
-/// std::move for the argument of a call; see covey::moved.
-template <class V>
-decltype(auto) pass(V& value) noexcept {
-    if constexpr (std::is_aggregate_v<V> && !std::is_trivially_destructible_v<V>) {
-        return moved(value);
-    } else {
-        return std::move(value);
-    }
-}
-
 /// A vector or string whose elements another process can read from an object.
 template <class V>
 concept mappable = requires(const object<V>& stored) { stored.get_into({}); };
@@ -61,7 +51,7 @@ public:
     template <class Stage, std::size_t Input>
     void bind(actor<Stage> to) {
         m_receive = [to = std::move(to)](std::uint64_t run, V& value) {
-            return to.template call<&Stage::template receive<Input>>(run, pass(value));
+            return to.template call<&Stage::template receive<Input>>(run, std::move(value));
         };
     }
     task<outcome> send(std::uint64_t run, V value) { return m_receive(run, value); }
@@ -94,7 +84,7 @@ template <class V>
 task<void> send_values(const edges<V>& to, std::uint64_t run, V& value) {
     std::vector<task<void>> all;
     for (std::size_t i = 1; i < to.size(); ++i) all.push_back(rethrow(to[i].template call<&port<V>::send>(run, std::as_const(value))));
-    task<void> last = rethrow(to.front().template call<&port<V>::send>(run, pass(value)));
+    task<void> last = rethrow(to.front().template call<&port<V>::send>(run, std::move(value)));
     if (all.empty()) return last;
     all.push_back(std::move(last));
     return finish_all(std::move(all));
@@ -166,7 +156,7 @@ public:
 
 private:
     task<void> compute(std::uint64_t run, std::optional<std::tuple<Values...>>* inputs) {
-        auto call = m_target.template call<M>(pass(std::get<Inputs>(**inputs))...);
+        auto call = m_target.template call<M>(std::move(std::get<Inputs>(**inputs))...);
         std::optional<output> result;
         if constexpr (std::is_same_v<decltype(call), task<void>>) {
             co_await std::move(call);
