@@ -30,7 +30,6 @@ struct gang_options {
     option_text where{};
     /// @}
 };
-static_assert(std::is_trivially_destructible_v<gang_options>);
 
 /// Places on peers, each with its resources, until this is destroyed or its own peer is lost. Movable. It must be destroyed before its peer.
 class gang {

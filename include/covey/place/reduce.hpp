@@ -69,28 +69,15 @@ task<T> map_and_combine(Range inputs, Function function, T initial, Combine comb
 /// combines the results here, in the order of the inputs: `add(sum, one)` changes `sum`, or returns the new one. It is called by one thread
 /// at a time. Results that come early wait in memory, so a slow input does not hold up the others. The range may have any length. Throws as `map` does. @{
 template <detail::map_inputs Range, class F, class T, class Combine, class... Shared>
-    requires(!forwarded_argument<T>)
-task<T> map_reduce(Range&& inputs, F f, T initial, Combine&& combine, map_options options = {}, Shared&&... shared) {
+task<argument_value<T>> map_reduce(Range&& inputs, F f, T initial, Combine&& combine, map_options options = {}, Shared&&... shared) {
     auto function = detail::map_function<detail::input_of<detail::map_argument<Range>>>(f, std::forward<Shared>(shared)...);
-    return detail::map_and_combine(detail::taken(std::forward<Range>(inputs)), std::move(function), std::move(initial),
-                                   std::forward<Combine>(combine), options, detail::map_input_noun);
-}
-template <detail::map_inputs Range, class F, forwarded_argument T, class Combine, class... Shared>
-task<detail::map_argument<T>> map_reduce(Range&& inputs, F f, T&& initial, Combine&& combine, map_options options = {},
-                                         Shared&&... shared) {
-    auto function = detail::map_function<detail::input_of<detail::map_argument<Range>>>(f, std::forward<Shared>(shared)...);
-    return detail::map_and_combine(detail::taken(std::forward<Range>(inputs)), std::move(function), detail::taken(std::forward<T>(initial)),
-                                   std::forward<Combine>(combine), options, detail::map_input_noun);
+    return detail::map_and_combine(detail::taken(std::forward<Range>(inputs)), std::move(function),
+                                   static_cast<argument_value<T>&&>(initial), std::forward<Combine>(combine), options,
+                                   detail::map_input_noun);
 }
 template <detail::map_inputs Range, class F, class T, class Combine, detail::shared_argument_type First, class... Shared>
-    requires(!forwarded_argument<T>)
-task<T> map_reduce(Range&& inputs, F f, T initial, Combine&& combine, First&& first, Shared&&... shared) {
+task<argument_value<T>> map_reduce(Range&& inputs, F f, T initial, Combine&& combine, First&& first, Shared&&... shared) {
     return covey::map_reduce(std::forward<Range>(inputs), f, std::move(initial), std::forward<Combine>(combine), map_options{},
-                             std::forward<First>(first), std::forward<Shared>(shared)...);
-}
-template <detail::map_inputs Range, class F, forwarded_argument T, class Combine, detail::shared_argument_type First, class... Shared>
-task<detail::map_argument<T>> map_reduce(Range&& inputs, F f, T&& initial, Combine&& combine, First&& first, Shared&&... shared) {
-    return covey::map_reduce(std::forward<Range>(inputs), f, std::forward<T>(initial), std::forward<Combine>(combine), map_options{},
                              std::forward<First>(first), std::forward<Shared>(shared)...);
 }
 /// @}
@@ -171,13 +158,11 @@ task<T> reduce_in_pieces(Range values, T initial, Combine combine, map_options o
                                "piece of a reduction");
     };
     if constexpr (is_stream<Range>) {
-        task<T> running = start(stream_pieces(std::move(values), pieces_of));
-        co_return co_await std::move(running);
+        co_return co_await start(stream_pieces(std::move(values), pieces_of));
     } else {
         const std::uint64_t elements = options.show_progress ? known_size(values) : UINT64_MAX;
         input_queue<Range> all(std::move(values));
-        task<T> running = start(in_pieces<Range>(all, pieces_of != 0 ? pieces_of : 1, elements));
-        co_return co_await std::move(running);
+        co_return co_await start(in_pieces<Range>(all, pieces_of != 0 ? pieces_of : 1, elements));
     }
 }
 
@@ -187,17 +172,10 @@ task<T> reduce_in_pieces(Range values, T initial, Combine combine, map_options o
 /// `initial`, on all peers: `pieces_of` elements at a time go to one, and what that gives is combined here. `combine` is associative, and a
 /// function object without state or with plain values. For elements that take long to combine, or are many; `parallel_reduce` is for this machine.
 /// A piece also ends at 4 MiB. Progress is counted in pieces.
-/// @{
 template <detail::map_inputs Range, class T, class Combine>
-    requires(!forwarded_argument<T>)
-task<T> reduce(Range&& values, T initial, Combine combine, map_options options = {}, std::size_t pieces_of = 4096) {
-    return detail::reduce_in_pieces(detail::taken(std::forward<Range>(values)), std::move(initial), combine, options, pieces_of);
-}
-template <detail::map_inputs Range, forwarded_argument T, class Combine>
-task<detail::map_argument<T>> reduce(Range&& values, T&& initial, Combine combine, map_options options = {}, std::size_t pieces_of = 4096) {
-    return detail::reduce_in_pieces(detail::taken(std::forward<Range>(values)), detail::taken(std::forward<T>(initial)), combine, options,
+task<argument_value<T>> reduce(Range&& values, T initial, Combine combine, map_options options = {}, std::size_t pieces_of = 4096) {
+    return detail::reduce_in_pieces(detail::taken(std::forward<Range>(values)), static_cast<argument_value<T>&&>(initial), combine, options,
                                     pieces_of);
 }
-/// @}
 
 }  // namespace covey

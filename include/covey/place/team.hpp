@@ -55,7 +55,6 @@ struct team_options {
     /// on the peer that leads the team needs no copy, because the team ends with that peer.
     unsigned replicas = 1;
 };
-static_assert(std::is_trivially_destructible_v<team_options>);
 
 /// A range of pairs of a key and a value, such as a std::map. Keys are equal if they are serialized alike.
 template <class Range>
@@ -214,8 +213,7 @@ private:
             const object<T> kept = co_await put(covey::borrowed(state));
             co_await m_commits.make_copies(kept.state());
             co_await peers.barrier();  // nobody still restores what was committed before
-            detail::team_state what{wire::type_schema<T>(), {kept.state()}};
-            answer[0] = co_await m_commits.commit_plain(number, std::move(what));
+            answer[0] = co_await m_commits.commit_plain(number, {wire::type_schema<T>(), {kept.state()}});
         } else {
             co_await peers.barrier();
         }
@@ -297,8 +295,7 @@ struct team_function<task<R> (*)(team&, Ps...)> {
         epoch.rank = static_cast<std::uint32_t>(i);
         const auto start = [&](const auto&... each) { return remote(leader.at(i), fn<&run<F>>, epoch, each...); };
         try {
-            task<end> running = std::apply(start, args);
-            end how = co_await std::move(running);
+            end how = co_await std::apply(start, args);
             out = std::move(how.value);
             if (how.is_useless) leader.has_become_useless(i);
             if (out) leader.has_returned(i);
@@ -329,8 +326,7 @@ struct team_function<task<R> (*)(team&, Ps...)> {
                     co_return;
                 } else {
                     R got = wire::make_placeholder<R>();
-                    const bool is_there = co_await copy_if_there(ended[0], got);
-                    if (is_there) co_return got;
+                    if (co_await copy_if_there(ended[0], got)) co_return got;
                     leader.has_ended("rank 0 was lost with its result");
                 }
             }

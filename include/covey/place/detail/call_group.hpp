@@ -37,6 +37,13 @@ struct call_group {
     time_point passed_since{};
 };
 
+/// Returns the bytes that quantities::take reads.
+inline std::string encode_needs(const quantities& needs) {
+    byte_buffer bytes;
+    needs.append_to(bytes);
+    return std::string(as_text(bytes.view()));
+}
+
 /// Takes the resources of a call, if it needs any. Returns false if they are not free.
 bool try_acquire(resource_ledger& ledger, pending_call& call) noexcept;
 

@@ -3,7 +3,7 @@
 
 #include <covey/place/detail/pending_queue.hpp>
 #include <covey/place/detail/work_calls.hpp>
-#include <covey/place/detail/work_pusher.hpp>
+#include <covey/place/detail/work_stealer.hpp>
 
 #include <map>
 #include <mutex>
@@ -59,9 +59,7 @@ class invitation_inbox {
 public:
     static constexpr std::size_t max_size = 4096;
 
-    /// Sends a steal request and counts it. Throws as `remote` does.
-    using steal_function = unique_function<task<place::answer>(peer_id, steal_request)>;
-    invitation_inbox(call_service& calls, pending_queue& queue, steal_function steal);
+    invitation_inbox(call_service& calls, pending_queue& queue, work_stealer& stealer);
 
     /// Returns false if this peer is leaving or has too many. Throws errc::bad_message.
     bool accept(peer_id from, const invitation& what);
@@ -92,7 +90,7 @@ private:
 
     call_service& m_calls;
     pending_queue& m_queue;
-    steal_function m_steal;
+    work_stealer& m_stealer;
     mutable std::mutex m_mutex;
     std::map<std::uint64_t, std::shared_ptr<entry>> m_entries;
     maintenance_timer& m_timer;

@@ -34,8 +34,6 @@ task<std::shared_ptr<void>> enter_team(std::uint64_t team);
 class team_leader {
 public:
     team_leader(call_service& service, const team_options& options, request_ptr what, std::shared_ptr<commit_archive> archive);
-    team_leader(const team_leader&) = delete;
-    team_leader& operator=(const team_leader&) = delete;
 
     /// Waits until there are places enough. Throws errc::no_such_resources, errc::timed_out, errc::group_broken after too many epochs in vain, `stopped`.
     task<team_epoch> next_epoch();

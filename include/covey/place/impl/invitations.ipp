@@ -83,9 +83,7 @@ COVEY_INLINE task<void> inviter::invite(std::shared_ptr<call_group> group, peer_
     const time_point sent = m_calls.env().now();
     bool is_accepted = false;
     try {
-        byte_buffer needs;
-        group->request.needs.append_to(needs);
-        const invitation what{group->id, std::string(as_text(needs.view())), group->function->index.load(std::memory_order_relaxed),
+        const invitation what{group->id, encode_needs(group->request.needs), group->function->index.load(std::memory_order_relaxed),
                               group->rank, group->is_nested};
         is_accepted = co_await remote(on(peer), control_fn<invite_to_steal>(), what);
     } catch (const std::exception&) {
@@ -101,8 +99,8 @@ COVEY_INLINE task<void> inviter::invite(std::shared_ptr<call_group> group, peer_
 
 // ---- at an eligible peer
 
-COVEY_INLINE invitation_inbox::invitation_inbox(call_service& calls, pending_queue& queue, steal_function steal)
-    : m_calls(calls), m_queue(queue), m_steal(std::move(steal)), m_timer(calls.services().add_maintenance([this] { expire(); })) {}
+COVEY_INLINE invitation_inbox::invitation_inbox(call_service& calls, pending_queue& queue, work_stealer& stealer)
+    : m_calls(calls), m_queue(queue), m_stealer(stealer), m_timer(calls.services().add_maintenance([this] { expire(); })) {}
 
 COVEY_INLINE bool invitation_inbox::accept(peer_id from, const invitation& what) {
     if (m_calls.records().leaves.load(std::memory_order_relaxed)) return false;
@@ -153,7 +151,7 @@ COVEY_INLINE task<place::answer> invitation_inbox::steal_once(entry* accepted) {
     const std::size_t fitting = group.request.needs.times_in(m_calls.records().resources.free(group.is_nested));
     request.ready = 1 + static_cast<std::uint32_t>(std::min<std::size_t>(request.ready, fitting));  // one for what `slot` holds
     request.group = accepted->remote_group;
-    co_return co_await m_steal(accepted->from, request);
+    co_return co_await m_stealer.steal_from(accepted->from, request);
 }
 
 COVEY_INLINE task<void> invitation_inbox::serve(std::shared_ptr<entry> accepted) {
@@ -198,7 +196,7 @@ COVEY_INLINE void invitation_inbox::prefetch() noexcept {
 COVEY_INLINE task<void> invitation_inbox::steal_ahead(std::shared_ptr<entry> accepted) {
     const steal_request request{.prefetch = std::max(m_queue.capacity().prefetch, 1u), .group = accepted->remote_group};
     try {
-        const place::answer reply = co_await m_steal(accepted->from, request);
+        const place::answer reply = co_await m_stealer.steal_from(accepted->from, request);
         const std::lock_guard lock(m_mutex);
         accepted->may_prefetch = reply.given != 0 && reply.has_more;
     } catch (const std::exception&) {

@@ -23,14 +23,12 @@ public:
           m_pusher(calls, m_queue),
           m_stealer(calls, m_queue, m_pusher),
           m_inviter(calls, m_queue, m_pusher),
-          m_inbox(calls, m_queue, [this](peer_id victim, steal_request request) { return m_stealer.steal_from(victim, request); }),
+          m_inbox(calls, m_queue, m_stealer),
           m_deadlocks(calls, m_queue),
           m_quarantine(calls, m_queue) {
         calls.records().placement = this;
         calls.records().resources.set_listener(this);
     }
-    peer_scheduler(const peer_scheduler&) = delete;
-    peer_scheduler& operator=(const peer_scheduler&) = delete;
     ~peer_scheduler() {
         m_calls.records().resources.set_listener(nullptr);
         m_calls.records().placement = nullptr;
@@ -80,6 +78,14 @@ public:
     std::vector<demand> queued_demand() const;
 
 private:
+    /// Queued calls that a report counts together.
+    struct row {
+        const function_entry* function;
+        std::shared_ptr<call_group> group;
+        std::uint64_t count;
+        time_point since;
+    };
+
     /// Returns false if no peer would steal the call.
     bool assign_group(pending_call& call);
     std::string describe(const call_group* group) const;
@@ -156,12 +162,6 @@ inline std::string peer_scheduler::describe(const call_group* group) const {
 }
 
 inline void peer_scheduler::describe_waiting(std::vector<waiting_calls>& out) const {
-    struct row {
-        const function_entry* function;
-        std::shared_ptr<call_group> group;
-        std::uint64_t count;
-        time_point since;
-    };
     constexpr std::size_t max_per_list = 4096;  // the queue is locked meanwhile
     std::vector<row> rows;
     const auto add = [&rows](const pending_call& call) {
@@ -192,12 +192,6 @@ inline void peer_scheduler::describe_waiting(std::vector<waiting_calls>& out) co
 }
 
 inline std::vector<demand> peer_scheduler::queued_demand() const {
-    struct row {
-        const function_entry* function;
-        std::shared_ptr<call_group> group;
-        std::size_t count;
-        time_point since;
-    };
     constexpr std::size_t max_rows = 1024;  // the queue is locked meanwhile
     std::vector<row> rows;
     const auto add = [&rows](const call_list& list, const std::shared_ptr<call_group>& group) {

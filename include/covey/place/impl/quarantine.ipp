@@ -58,8 +58,7 @@ COVEY_INLINE task<std::optional<held_place>> quarantine::acquire(resource_reques
         if (options.target) {
             try {
                 held_place worker{options.target, {}, attached_stream(options, control_fn<hold_this_worker>())};
-                const std::optional<std::uint64_t> granted = co_await worker.held.next();
-                if (granted) co_return std::optional<held_place>(std::move(worker));
+                if (co_await worker.held.next()) co_return std::optional<held_place>(std::move(worker));
             } catch (const error& e) {
                 if (e.code() == errc::timed_out || m_calls.is_closed()) throw;
             }

@@ -5,6 +5,7 @@
 #include <covey/call/expose.hpp>
 #include <covey/call/remote.hpp>
 #include <covey/core/detail/concat.hpp>
+#include <covey/place/detail/call_group.hpp>
 #include <covey/place/detail/reservations.hpp>
 #include <covey/task/event.hpp>
 #include <covey/task/schedule.hpp>
@@ -76,14 +77,8 @@ inline task<std::optional<held_place>> ask_for_place(peer_id where, quantities w
         }
         if (2 * channel->free_slots() <= slots) co_return std::nullopt;
     }
-    byte_buffer bytes;
-    what.append_to(bytes);
-    place_request asked;
-    asked.needs = as_text(bytes.view());
-    asked.function = is_same_program ? entry.index.load(std::memory_order_relaxed) : UINT32_MAX;
-    asked.rank = rank;
-    asked.waits = waits;
-    held_place place{where, {}, attached_stream(on(where, {.priority = rank}), control_fn<hold_place>(), covey::moved(asked))};
+    place_request asked{encode_needs(what), is_same_program ? entry.index.load(std::memory_order_relaxed) : UINT32_MAX, rank, waits};
+    held_place place{where, {}, attached_stream(on(where, {.priority = rank}), control_fn<hold_place>(), std::move(asked))};
     task_context unlimited = co_await get_context();
     unlimited.deadline = never;  // it would become that of the reservation
     task<std::optional<std::uint64_t>> first = next_of(place.held);

@@ -10,9 +10,6 @@ namespace covey::place {
 namespace detail {
 
 inline bool has(const std::vector<peer_id>& all, peer_id who) noexcept { return std::find(all.begin(), all.end(), who) != all.end(); }
-inline void add_once(std::vector<peer_id>& all, peer_id who) {
-    if (!has(all, who)) all.push_back(who);
-}
 
 }  // namespace detail
 
@@ -29,7 +26,7 @@ COVEY_INLINE void work_finder::set_others(std::vector<other> all) {
             const auto at =
                 std::lower_bound(m_others.begin(), m_others.end(), point, [](const other& each, peer_id id) { return each.id < id; });
             const peer_id finger = at != m_others.end() ? at->id : m_others.front().id;
-            detail::add_once(m_lifelines, finger);
+            if (!detail::has(m_lifelines, finger)) m_lifelines.push_back(finger);
         }
     }
     const auto has_gone = [this](const entry& each) { return !is_other(each.who); };

@@ -5,6 +5,7 @@
 #include <covey/call/on_every.hpp>
 #include <covey/core/detail/concat.hpp>
 #include <covey/core/detail/process_limits.hpp>
+#include <covey/place/detail/call_group.hpp>
 #include <covey/place/detail/reservations.hpp>
 #include <covey/place/gang.hpp>
 
@@ -17,16 +18,12 @@ namespace place {
 
 // ---- at the peers with the places; what is needed comes as bytes, for only covey reads them
 
-inline covey::detail::quantities needs_from(const std::string& bytes) {
-    bytes_view in = as_bytes_view(bytes);
-    return covey::detail::quantities::take(in);
-}
-
 /// How many places there is room for at the moment.
 inline task<std::uint32_t> room_for(std::string needs) {
     const task_context& here = co_await get_context();
     const covey::detail::quantities free = covey::detail::calls_of(here).records().resources.free(here.ancestry.holder() != 0);
-    co_return static_cast<std::uint32_t>(needs_from(needs).times_in(free));
+    bytes_view in = as_bytes_view(needs);
+    co_return static_cast<std::uint32_t>(covey::detail::quantities::take(in).times_in(free));
 }
 
 /// Whether there may soon be more room for it, for the process of some GPU is being started.
@@ -80,15 +77,9 @@ COVEY_INLINE task<gang> gang::make(std::size_t n, gang_layout layout, duration l
     static const detail::resource_request nothing;
     const detail::resource_request& asked = what != nullptr ? *what : nothing;
     const std::string each = asked.needs.empty() ? std::string("one core") : asked.needs.text();
-    std::string needs;
-    {
-        detail::quantities one = asked.needs;
-        if (one.empty()) one.cores = 1000;
-        byte_buffer bytes;
-        one.append_to(bytes);
-        needs = as_text(bytes.view());
-    }
-    const detail::quantities one = place::needs_from(needs);
+    detail::quantities one = asked.needs;
+    if (one.empty()) one.cores = 1000;
+    const std::string needs = detail::encode_needs(one);
     const std::string name = detail::concat({"a gang of ", n});
     const time_point deadline = limit != duration::zero() ? after(service.env().now(), limit) : never;
     call_service::waiting_note note(service, name);

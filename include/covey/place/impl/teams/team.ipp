@@ -22,13 +22,6 @@ struct teams {
     template <class T>
     using by_team = std::map<std::uint64_t, std::weak_ptr<T>>;
 
-    template <class T>
-    std::shared_ptr<T> find(const by_team<T>& in, std::uint64_t team) {
-        const std::lock_guard lock(mutex);
-        const auto at = in.find(team);
-        return at != in.end() ? at->second.lock() : nullptr;
-    }
-
     std::mutex mutex;
     by_team<team_record> led;     // from here
     by_team<async_mutex> played;  // bounded by the calls that run or wait here
@@ -41,7 +34,9 @@ struct team_turn {
 
 COVEY_INLINE task<std::shared_ptr<team_record>> find_team(std::uint64_t team) {
     teams& mine = calls_of(co_await get_context()).part<teams>();
-    std::shared_ptr<team_record> record = mine.find(mine.led, team);
+    const std::lock_guard lock(mine.mutex);
+    const auto at = mine.led.find(team);
+    std::shared_ptr<team_record> record = at != mine.led.end() ? at->second.lock() : nullptr;
     if (record == nullptr) throw error(errc::group_broken, "the team has ended");
     co_return record;
 }
@@ -289,8 +284,7 @@ COVEY_INLINE task<void> team_leader::look_around() {
         const std::shared_ptr<const mesh::view> view = m_service.members();
         std::erase_if(m_newcomers, [&view](const held_place& each) { return view->find(each.where) == nullptr; });
         m_record->ask_for_change(!m_newcomers.empty());
-        std::vector<held_place> found = co_await look(asked_in_a_look, m_most - m_places.size() - m_newcomers.size());
-        append(m_newcomers, std::move(found));
+        append(m_newcomers, co_await look(asked_in_a_look, m_most - m_places.size() - m_newcomers.size()));
         m_record->ask_for_change(!m_newcomers.empty());
     }
     event never_set;
