@@ -1,5 +1,6 @@
 #include <operator/plan.hpp>
 
+#include <covey/core/hash.hpp>
 #include <covey/util/hex.hpp>
 
 #include <algorithm>
@@ -35,8 +36,7 @@ bool is_rolled_out(const json& workload) {
 }  // namespace
 
 std::string hash_of(const json& value) {
-    std::uint64_t hash = 0xcbf29ce484222325;  // FNV-1a
-    for (const char c : value.dump()) hash = (hash ^ static_cast<unsigned char>(c)) * 0x100000001b3;
+    const std::uint64_t hash = covey::fnv1a(value.dump());
     return covey::util::to_hex(hash ^ (hash >> 32), 8);
 }
 
