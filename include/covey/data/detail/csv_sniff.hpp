@@ -135,7 +135,7 @@ inline bool has_column_of_data(std::span<const head_record> rows, std::size_t wi
             kinds[i] |= text.empty() || is_null_word(text) ? 0U : looks_like_data(text) ? 1U : 2U;
         }
     }
-    return std::ranges::contains(kinds, 1U);
+    return std::ranges::count(kinds, 1U) != 0;
 }
 
 /// Tries each delimiter, and returns the table of the one that leaves the fewest records unsplit or irregular.

@@ -264,7 +264,7 @@ inline std::string name_in_result(const physical_plan& all, const branch& what, 
     const std::size_t stage = all.operators[what.input_id].stage - 1;
     for (const branch* const next : branches_of(all)) {
         const auto* const from = std::get_if<exchange>(&next->input);
-        if (from == nullptr || !std::ranges::contains(from->stages, stage)) continue;
+        if (from == nullptr || std::ranges::count(from->stages, stage) == 0) continue;
         const std::size_t left = from->stages[0];
         if (left != stage) name = name_after(std::get<join_step>(next->segments[0].steps[0].what), hints.stage_columns[left], name);
         return name_in_result(all, *next, hints, name);

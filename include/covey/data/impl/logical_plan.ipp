@@ -52,7 +52,7 @@ COVEY_INLINE plan make_plan(node::operation what, std::vector<plan> inputs, std:
         require(even->partitions > 0 && even->partitions <= partitions_max, "repartition needs a number from 1 to 1,000,000");
     }
     if (const auto* const memory = std::get_if<memory_node>(&what)) {
-        require(!memory->batches.empty() && !std::ranges::contains(memory->batches, nullptr),
+        require(!memory->batches.empty() && std::ranges::count(memory->batches, nullptr) == 0,
                 "from_batches needs at least one batch, and no null");
     }
     if (const auto* const pool = std::get_if<pool_node>(&what)) {

@@ -160,7 +160,7 @@ inline array_ptr order_by_keys(const batch& rows, const ordering& order, block_i
     std::vector<int> columns;
     for (const sort_key& key : order.keys) {
         const int column = column_index(*rows->schema(), key.column);
-        if (!std::ranges::contains(columns, column)) columns.push_back(column);
+        if (std::ranges::count(columns, column) == 0) columns.push_back(column);
     }
     const batch keys = value_of(rows->SelectColumns(columns));
     index.sample_step = std::max(rows->num_rows() / samples_max, bytes_of(*keys) / sample_bytes_max) + 1;

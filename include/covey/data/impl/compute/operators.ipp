@@ -107,6 +107,10 @@ private:
     batch m_output;
 };
 
+std::unique_ptr<batch_operator> transforming(auto transform, auto how) {
+    return std::make_unique<transformer>([transform, how](const batch& rows) { return transform(rows, how); });
+}
+
 class row_selector final : public batch_operator {
 public:
     explicit row_selector(filter_step how) : m_how(std::move(how)) {}
@@ -139,7 +143,7 @@ inline batch select_columns(const batch& rows, const select_step& how) {
 
 inline batch drop_columns(const batch& rows, const drop_step& how) {
     std::vector<int> kept(static_cast<std::size_t>(rows->num_columns()));
-    std::ranges::iota(kept, 0);
+    std::iota(kept.begin(), kept.end(), 0);
     for (const std::string& name : how.columns) std::erase(kept, column_index(*rows->schema(), name));
     return value_of(rows->SelectColumns(kept));
 }
@@ -268,10 +272,10 @@ struct operator_factory {
     result operator()(const function_step& how) const { return std::make_unique<function_runner>(how, sizes, stop); }
     result operator()(const filter_step& how) const { return std::make_unique<row_selector>(how); }
     result operator()(const column_step& how) const { return std::make_unique<column_maker>(how, sizes); }
-    result operator()(const select_step& how) const { return std::make_unique<transformer>(std::bind_back(select_columns, how)); }
-    result operator()(const drop_step& how) const { return std::make_unique<transformer>(std::bind_back(drop_columns, how)); }
-    result operator()(const rename_step& how) const { return std::make_unique<transformer>(std::bind_back(rename_column, how)); }
-    result operator()(const conform_step& how) const { return std::make_unique<transformer>(std::bind_back(conform, how.type)); }
+    result operator()(const select_step& how) const { return transforming(select_columns, how); }
+    result operator()(const drop_step& how) const { return transforming(drop_columns, how); }
+    result operator()(const rename_step& how) const { return transforming(rename_column, how); }
+    result operator()(const conform_step& how) const { return transforming(conform, how.type); }
     result operator()(const top_step& how) const { return std::make_unique<top_keeper>(how, sizes); }
     result operator()(const group_step& how) const { return std::make_unique<group_splitter>(how); }
     result operator()(const aggregate_step& how) const {

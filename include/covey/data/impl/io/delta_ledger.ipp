@@ -108,7 +108,8 @@ private:
     static bool overwrites(const input_file& commit, const nlohmann::json& info) {
         const nlohmann::json& given = json_member(info, "operationParameters");
         const bool is_partial = given.contains("predicate") && !given.at("predicate").is_null() && given.at("predicate") != "[]";
-        const bool replaces = json_member(given, "mode") == "Overwrite" || json_member(info, "operation").dump().contains("REPLACE");
+        const bool replaces =
+            json_member(given, "mode") == "Overwrite" || json_member(info, "operation").dump().find("REPLACE") != std::string::npos;
         return replaces && !is_partial && !info.contains("coveyWrite") && commit_effect(commit).changes_rows;
     }
 

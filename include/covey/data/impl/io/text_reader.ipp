@@ -59,7 +59,7 @@ inline std::string read_document(const input_file& file) {
     text_input input(file, 0);
     std::string text;
     while (input.read(text, std::clamp<std::int64_t>(file.size, 4096, 1 << 20))) check_fits_in_row(file, std::ssize(text));
-    if (text.contains('\0')) fail(file.path, "the file is binary, or UTF-16 without a byte order mark; save it as UTF-8");
+    if (text.find('\0') != text.npos) fail(file.path, "the file is binary, or UTF-16 without a byte order mark; save it as UTF-8");
     if (!is_utf8(text)) fail(file.path, "the file is not valid UTF-8; save it as UTF-8");
     return text;
 }
