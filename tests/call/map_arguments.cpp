@@ -1,6 +1,7 @@
 // The arguments of map and its relatives: shared arguments, input ranges, and the input that an error names.
 #include <covey/call/map.hpp>
 #include <covey/place/reduce.hpp>
+#include <covey/task/moved.hpp>
 
 #include <call/support.hpp>
 

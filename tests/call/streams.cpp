@@ -1,6 +1,7 @@
 // Streams between whole peers: items in order, paced by the reader, and every way in which one ends.
 #include <covey/call/detail/incoming_stream.hpp>
 #include <covey/call/detail/remote_stream.hpp>
+#include <covey/task/moved.hpp>
 
 #include <covey/call/build.hpp>
 #include <covey/call/remote.hpp>

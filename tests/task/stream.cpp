@@ -1,3 +1,4 @@
+#include <covey/task/moved.hpp>
 #include <covey/task/stream.hpp>
 
 #include <task/stage.hpp>

@@ -10,7 +10,6 @@
 #include <covey/call/result.hpp>
 #include <covey/core/detail/algorithm.hpp>
 #include <covey/object/detail/object_id.hpp>
-#include <covey/task/moved.hpp>
 #include <covey/task/timeout.hpp>
 #include <covey/task/when_all.hpp>
 

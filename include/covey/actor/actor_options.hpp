@@ -61,6 +61,5 @@ struct actor_options {
     /// Logs a warning if the job has too few hosts to give each of the `replicas` its own. `covey_under_replicated` counts it either way.
     bool warns_of_few_hosts = true;
 };
-static_assert(std::is_trivially_destructible_v<actor_options>);  // as call_options
 
 }  // namespace covey

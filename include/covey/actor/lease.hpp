@@ -28,7 +28,6 @@ struct lease_options {
     /// what a call to a voter takes at the worst.
     duration length = std::chrono::seconds(5);
 };
-static_assert(std::is_trivially_destructible_v<lease_options>);
 
 namespace detail {
 /// Sorts the voters. Throws errc::bad_argument, see hold_lease.

@@ -7,7 +7,6 @@
 #include <covey/actor/spawn_actor.hpp>
 #include <covey/core/error.hpp>
 #include <covey/core/id.hpp>
-#include <covey/task/moved.hpp>
 #include <covey/task/stream.hpp>
 #include <covey/task/task.hpp>
 

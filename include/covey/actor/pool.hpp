@@ -187,7 +187,7 @@ private:
                     auto each = co_await std::move(next);
                     if (!each) break;
                     can_retry = false;
-                    co_yield covey::moved(*each);
+                    co_yield std::move(*each);
                 }
                 co_return;
             } catch (const error& e) {

@@ -27,7 +27,6 @@ struct actor_pool_options {
     option_text where{};
     /// @}
 };
-static_assert(std::is_trivially_destructible_v<actor_pool_options>);
 
 /// The state of an actor pool at one moment.
 struct actor_pool_statistics {

@@ -30,8 +30,8 @@ inline constexpr bool begins_with_options<First, Args...> =
 
 /// As constructor arguments are kept and travel.
 template <class Arg>
-using constructor_argument = std::conditional_t<std::is_convertible_v<Arg, std::string_view> && !std::is_class_v<std::decay_t<Arg>>,
-                                                std::string, typename unmoved<std::decay_t<Arg>>::type>;
+using constructor_argument =
+    std::conditional_t<std::is_convertible_v<Arg, std::string_view> && !std::is_class_v<std::decay_t<Arg>>, std::string, std::decay_t<Arg>>;
 
 /// Copies or moves them. Warns of a derived object behind a reference to its base.
 template <class... Args>

@@ -9,7 +9,7 @@
 
 namespace covey {
 
-/// `error_set{errc::link_lost, errc::overloaded}`. No std::initializer_list on purpose: GCC 12 compiles none in a co_await expression.
+/// `error_set{errc::link_lost, errc::overloaded}`.
 class error_set {
 public:
     /// Empty.

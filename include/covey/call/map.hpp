@@ -80,7 +80,6 @@ struct map_options {
         if (progress) progress(so_far.fetch_add(1, std::memory_order_relaxed) + 1);
     }
 };
-static_assert(std::is_trivially_destructible_v<map_options>);
 
 namespace detail {
 
@@ -244,9 +243,9 @@ task<std::vector<Item>> map_all(Range inputs, Function function, map_options opt
     }
 }
 
-/// The type of the value that an argument `Arg&&` stands for, also if it is `moved(x)`.
+/// The type of the value that an argument `Arg&&` stands for.
 template <class Arg>
-using map_argument = argument_value<std::decay_t<Arg>>;
+using map_argument = std::decay_t<Arg>;
 
 /// A container whose copy may share mutable objects with it.
 template <class T>
@@ -375,7 +374,7 @@ stream<Item> map_completions(Range inputs, Function function, map_options option
         one.reset();  // the next call runs while the reader works on this result
         progress.show(true);
         progress.report();
-        co_yield covey::moved(each);
+        co_yield std::move(each);
     }
     if (all->failure != nullptr) std::rethrow_exception(std::exchange(all->failure, nullptr));
 }

@@ -6,7 +6,6 @@
 #include <covey/call/tell.hpp>
 #include <covey/core/detail/algorithm.hpp>
 #include <covey/mesh/member.hpp>
-#include <covey/task/moved.hpp>
 #include <covey/task/when_all.hpp>
 
 #include <atomic>

@@ -23,7 +23,7 @@ inline constexpr error_set has_not_run{errc::unreachable,      errc::unknown_pee
                                        errc::unknown_function, errc::build_mismatch, errc::no_such_resources};
 
 /// Options of one call: `remote({.deadline = 2s, .retries = 3}, f, args...)`. Members that are left out keep their
-/// defaults. Trivially destructible on purpose: GCC 12 destroys other braced temporaries in a co_await expression twice.
+/// defaults. It is cheap to copy, and owns no memory.
 struct call_options {
     /// The time limit of the whole call, including its retries. Zero: it has none of its own. Negative: it has expired, so the call is not
     /// made. A deadline of the calling coroutine also applies.

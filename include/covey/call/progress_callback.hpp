@@ -2,7 +2,6 @@
 #pragma once
 
 #include <covey/core/config.hpp>
-#include <covey/task/moved.hpp>
 
 #include <array>
 #include <cstddef>

@@ -4,7 +4,6 @@
 #include <covey/call/remote.hpp>
 #include <covey/call/trace.hpp>
 #include <covey/task/future.hpp>
-#include <covey/task/moved.hpp>
 
 #include <type_traits>
 #include <utility>

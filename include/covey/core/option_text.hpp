@@ -1,5 +1,4 @@
-// The types of option fields that hold text or a list. They own their contents and have trivial destructors, which GCC 12 needs of a
-// braced struct inside co_await.
+// The types of option fields that hold text or a list. They never dangle, and copying one allocates nothing.
 #pragma once
 
 #include <covey/core/config.hpp>

@@ -47,7 +47,6 @@ struct progress_options {
     duration interval{};                               ///< Time between updates. Zero: 100 ms for `terminal`, 5 s for `lines`.
     std::FILE* output = nullptr;                       ///< Must outlive the bar. Null: standard error.
 };
-static_assert(std::is_trivially_destructible_v<progress_options>);
 
 /// Shows the progress of a job until it is finished or destroyed, and then prints a summary line. All methods are thread-safe.
 ///

@@ -38,6 +38,5 @@ struct read_options {
     bool hive_partitions = true;               ///< folders named `key=value` become columns
     csv_read_options csv{};                    ///< overrides what is detected in CSV files
 };
-static_assert(std::is_trivially_destructible_v<read_options>);
 
 }  // namespace covey::data

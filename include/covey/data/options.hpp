@@ -52,7 +52,6 @@ struct run_options {
     /// Filled when the run ends, with the rows that `skip_errors` has left out: a batch for each function that has thrown, as it got them.
     std::vector<batch>* skipped_rows = nullptr;
 };
-static_assert(std::is_trivially_destructible_v<run_options>);
 
 /// What a write with `resume` does with the work of an earlier run that had another plan, program, Python code or arguments.
 enum class changed_write : std::uint8_t {
@@ -77,7 +76,6 @@ struct write_options {
     option_text feed{};  ///< names an `append` with `resume`, which then has a ledger of its own
     changed_write if_changed = changed_write::refuse;  ///< for `resume`
 };
-static_assert(std::is_trivially_destructible_v<write_options>);
 
 /// Options of `map_batches`. All but the first apply only to a class.
 struct batch_options {
@@ -92,7 +90,6 @@ struct batch_options {
     option_text where{};
     /// @}
 };
-static_assert(std::is_trivially_destructible_v<batch_options>);
 
 /// The base of a class for `map_batches` that runs code outside this program, as `python::stage` does. It needs a static function
 /// `source_version`, which takes the constructor's arguments and returns a text that changes with that code.

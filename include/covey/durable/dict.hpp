@@ -5,7 +5,6 @@
 #include <covey/durable/detail/collection.hpp>
 #include <covey/durable/detail/names.hpp>
 #include <covey/durable/options.hpp>
-#include <covey/task/moved.hpp>
 #include <covey/task/task.hpp>
 
 #include <cstdint>

@@ -29,7 +29,6 @@ struct open_options {
     /// Runs a failed step again even if a later step has begun after its failure. What that later step has done stays done.
     bool retry_failed_steps = false;
 };
-static_assert(std::is_trivially_destructible_v<open_options>);
 
 /// Options of a step, or of each input of a map.
 struct step_options {
@@ -56,7 +55,6 @@ struct step_options {
     /// The maximum number of concurrent calls of a map. 0: as for covey::map.
     std::size_t in_flight = 0;
 };
-static_assert(std::is_trivially_destructible_v<step_options>);
 
 /// Options of a volume.
 struct volume_options {
@@ -67,6 +65,5 @@ struct volume_options {
     /// Accepts a directory that other peers of the job do not share. On another host, the volume then starts empty.
     bool allow_unshared = false;
 };
-static_assert(std::is_trivially_destructible_v<volume_options>);
 
 }  // namespace covey::durable

@@ -30,7 +30,6 @@ struct team_options {
     /// Counts as part of the function. Raise it when a change of the body or of a type's fields makes stored commits invalid.
     std::uint32_t version = 0;
 };
-static_assert(std::is_trivially_destructible_v<team_options>);
 
 namespace detail {
 

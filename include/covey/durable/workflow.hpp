@@ -5,7 +5,6 @@
 #include <covey/durable/error.hpp>
 #include <covey/durable/options.hpp>
 #include <covey/durable/step_context.hpp>
-#include <covey/task/moved.hpp>
 #include <covey/task/task.hpp>
 
 #include <concepts>
@@ -107,19 +106,11 @@ task<int> exit_code_of(task<void> body);
 /// Opens a workflow and awaits `body(workflow, args...)`, which returns task<void> or task<int>. Returns the exit code for main: 0 or the
 /// result of the body, or `exit_suspended` after printing why the job is suspended. Other exceptions pass through.
 template <class Body, class... Args>
-    requires(!(forwarded_argument<Args> || ...)) && std::invocable<std::decay_t<Body>&, workflow&, Args&...>
+    requires std::invocable<std::decay_t<Body>&, workflow&, Args&...>
 task<int> run(const open_options& options, Body&& body, Args... args) {
     return workflow::supervise(workflow::open(options), [body = std::forward<Body>(body), ... args = std::move(args)](workflow& w) mutable {
         return detail::exit_code_of(body(w, args...));
     });
-}
-/// The same for `moved(x)`.
-template <class Body, class... Args>
-    requires(forwarded_argument<Args> || ...) && std::invocable<std::decay_t<Body>&, workflow&, argument_value<std::decay_t<Args>>&...>
-task<int> run(const open_options& options, Body&& body, Args&&... args) {
-    return workflow::supervise(workflow::open(options),
-                               [body = std::forward<Body>(body), ... args = argument_value<std::decay_t<Args>>(std::forward<Args>(args))](
-                                   workflow& w) mutable { return detail::exit_code_of(body(w, args...)); });
 }
 
 }  // namespace covey::durable

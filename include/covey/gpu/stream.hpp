@@ -7,7 +7,6 @@
 #include <covey/gpu/detail/awaiter.hpp>
 #include <covey/gpu/detail/reactor.hpp>
 #include <covey/gpu/event.hpp>
-#include <covey/task/moved.hpp>
 #include <covey/task/task.hpp>
 
 #include <array>

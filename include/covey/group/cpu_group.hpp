@@ -10,7 +10,6 @@
 #include <covey/group/detail/values.hpp>
 #include <covey/group/reduction.hpp>
 #include <covey/group/strided.hpp>
-#include <covey/task/moved.hpp>
 
 #include <concepts>
 #include <cstddef>
@@ -34,7 +33,7 @@ concept serialized_by_broadcast = (!plain_elements<T>) && (!std::is_const_v<T>) 
 
 /// An argument of type T, as a forwarding reference has it. Another type would have to be converted or sliced.
 template <class Arg, class T>
-concept value_of_type = std::same_as<argument_value<Arg>, T> && wire::serializable<T>;
+concept value_of_type = std::same_as<std::remove_cvref_t<Arg>, T> && wire::serializable<T>;
 }  // namespace detail
 
 /// `cpu_group g = co_await cpu_group::join("train", 4);  co_await g.all_reduce(gradient, sum);`

@@ -54,13 +54,11 @@ task<endpoint> start_hosted(std::uint64_t id, settings from, const Args&... args
 /// lives. The arguments must be serializable. Peers on one machine share the port, and each reads the certificate from its own disk.
 /// If a current peer cannot start its server, this stops the others and throws as `remote` does.
 template <auto MakeRoutes, class... Args>
-    requires(std::copy_constructible<argument_value<Args>> && ...) &&
-            std::is_invocable_r_v<routes, decltype(MakeRoutes), const argument_value<Args>&...>
+    requires(std::copy_constructible<Args> && ...) && std::is_invocable_r_v<routes, decltype(MakeRoutes), const Args&...>
 task<ingress> start_on_every_peer(const server_options& options, const Args&... args) {
-    return detail::start_ingress(
-        [from = detail::ingress_settings(options), ... args = argument_value<Args>(args)](const call_options& where, std::uint64_t id) {
-            return remote(where, fn<&detail::start_hosted<MakeRoutes, argument_value<Args>...>>, id, from, args...);
-        });
+    return detail::start_ingress([from = detail::ingress_settings(options), ... args = args](const call_options& where, std::uint64_t id) {
+        return remote(where, fn<&detail::start_hosted<MakeRoutes, Args...>>, id, from, args...);
+    });
 }
 
 }  // namespace covey::http

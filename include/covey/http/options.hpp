@@ -52,7 +52,6 @@ struct server_options {
     /// The variable COVEY_HTTP_TLS_PROXY=1 does the same.
     bool behind_tls_proxy = false;
 };
-static_assert(std::is_trivially_destructible_v<server_options>);
 
 namespace detail {
 

@@ -5,7 +5,6 @@
 #include <covey/group/cpu_group.hpp>
 #include <covey/nccl/detail/epoch.hpp>
 #include <covey/nccl/detail/types.hpp>
-#include <covey/task/moved.hpp>
 
 #include <concepts>
 #include <cstddef>

@@ -8,7 +8,6 @@
 #include <covey/object/detail/form.hpp>
 #include <covey/object/detail/handle.hpp>
 #include <covey/object/view.hpp>
-#include <covey/task/moved.hpp>
 #include <covey/task/task.hpp>
 #include <covey/wire/borrowed.hpp>
 #include <covey/wire/detail/addresses.hpp>
@@ -165,13 +164,6 @@ task<object<std::remove_cvref_t<Value>>> put(Value&& value, put_options options 
     wire::detail::refuse_sliced<type>(value);
     return detail::put_value<type, std::conditional_t<std::is_lvalue_reference_v<Value>, const type&, type>>(std::forward<Value>(value),
                                                                                                              options);
-}
-/// The same of `moved(value)`.
-template <class T>
-task<object<T>> put(detail::moved_value<T> value, put_options options = {}) {
-    wire::require_serializable<T>();
-    wire::detail::refuse_sliced<T>(value);
-    return detail::put_value<T, T>(std::move(value), options);
 }
 /// The same of `borrowed(value)`, which is read while this is awaited. The worker then runs other coroutines between parts of the copy.
 template <class T>

@@ -86,10 +86,9 @@ task<result<R>> result_of(task<R> t, bool keeps_error = true) {
 
 template <bool KeepsErrors, class F, class... Args>
 auto call_each_place(const gang& g, const F& f, const Args&... args) {
-    using value = remote_result<F, argument_value<Args>...>;
+    using value = remote_result<F, Args...>;
     std::vector<task<result<value>>> calls;
-    for (std::size_t i = 0; i < g.size(); ++i)
-        calls.push_back(detail::result_of<value>(remote(g.at(i), f, static_cast<const argument_value<Args>&>(args)...), KeepsErrors));
+    for (std::size_t i = 0; i < g.size(); ++i) calls.push_back(detail::result_of<value>(remote(g.at(i), f, args...), KeepsErrors));
     return when_all(std::move(calls));
 }
 

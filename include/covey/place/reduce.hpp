@@ -69,14 +69,13 @@ task<T> map_and_combine(Range inputs, Function function, T initial, Combine comb
 /// combines the results here, in the order of the inputs: `add(sum, one)` changes `sum`, or returns the new one. It is called by one thread
 /// at a time. Results that come early wait in memory, so a slow input does not hold up the others. The range may have any length. Throws as `map` does. @{
 template <detail::map_inputs Range, class F, class T, class Combine, class... Shared>
-task<argument_value<T>> map_reduce(Range&& inputs, F f, T initial, Combine&& combine, map_options options = {}, Shared&&... shared) {
+task<T> map_reduce(Range&& inputs, F f, T initial, Combine&& combine, map_options options = {}, Shared&&... shared) {
     auto function = detail::map_function<detail::input_of<detail::map_argument<Range>>>(f, std::forward<Shared>(shared)...);
-    return detail::map_and_combine(detail::taken(std::forward<Range>(inputs)), std::move(function),
-                                   static_cast<argument_value<T>&&>(initial), std::forward<Combine>(combine), options,
-                                   detail::map_input_noun);
+    return detail::map_and_combine(detail::taken(std::forward<Range>(inputs)), std::move(function), std::move(initial),
+                                   std::forward<Combine>(combine), options, detail::map_input_noun);
 }
 template <detail::map_inputs Range, class F, class T, class Combine, detail::shared_argument_type First, class... Shared>
-task<argument_value<T>> map_reduce(Range&& inputs, F f, T initial, Combine&& combine, First&& first, Shared&&... shared) {
+task<T> map_reduce(Range&& inputs, F f, T initial, Combine&& combine, First&& first, Shared&&... shared) {
     return covey::map_reduce(std::forward<Range>(inputs), f, std::move(initial), std::forward<Combine>(combine), map_options{},
                              std::forward<First>(first), std::forward<Shared>(shared)...);
 }
@@ -173,9 +172,8 @@ task<T> reduce_in_pieces(Range values, T initial, Combine combine, map_options o
 /// function object without state or with plain values. For elements that take long to combine, or are many; `parallel_reduce` is for this machine.
 /// A piece also ends at 4 MiB. Progress is counted in pieces.
 template <detail::map_inputs Range, class T, class Combine>
-task<argument_value<T>> reduce(Range&& values, T initial, Combine combine, map_options options = {}, std::size_t pieces_of = 4096) {
-    return detail::reduce_in_pieces(detail::taken(std::forward<Range>(values)), static_cast<argument_value<T>&&>(initial), combine, options,
-                                    pieces_of);
+task<T> reduce(Range&& values, T initial, Combine combine, map_options options = {}, std::size_t pieces_of = 4096) {
+    return detail::reduce_in_pieces(detail::taken(std::forward<Range>(values)), std::move(initial), combine, options, pieces_of);
 }
 
 }  // namespace covey

@@ -11,7 +11,6 @@
 #include <covey/place/commit_archive.hpp>
 #include <covey/place/detail/team_commits.hpp>
 #include <covey/place/detail/team_leader.hpp>
-#include <covey/task/moved.hpp>
 #include <covey/wire/schema.hpp>
 
 #include <algorithm>
@@ -154,11 +153,10 @@ public:
     /// ranks, which the function should not catch: then it is called again, with them.
     template <class Group, class T>
     task<void> commit(const Group& peers, const T& state) {
-        const argument_value<T>& value = state;
         if constexpr (requires { peers.host(); }) {
-            return commit_with(peers.host(), value);
+            return commit_with(peers.host(), state);
         } else {
-            return commit_with(peers, value);
+            return commit_with(peers, state);
         }
     }
 
@@ -279,7 +277,7 @@ struct team_function<task<R> (*)(team&, Ps...)> {
             } else {
                 value made = co_await F(mine, std::move(args)...);
                 co_await mine.flush();
-                how.value = co_await put(covey::moved(made));
+                how.value = co_await put(std::move(made));
             }
         } catch (const error& e) {
             how.is_useless = e.code() == errc::gpu_context_lost;

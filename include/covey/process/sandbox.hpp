@@ -37,7 +37,6 @@ struct sandbox_options {
     /// A program that isolates it in place of bubblewrap. The default is COVEY_SANDBOX_RUNTIME on its host.
     option_text runtime{};
 };
-static_assert(std::is_trivially_destructible_v<sandbox_options>);
 
 /// A place for untrusted commands, with a read-only image and its own files, processes and network. It shares the host's kernel. Commands
 /// start in /sandbox, to which other paths are relative.

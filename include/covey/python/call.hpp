@@ -4,7 +4,6 @@
 #include <covey/python/detail/convert.hpp>
 #include <covey/python/detail/protocol.hpp>
 #include <covey/python/exception.hpp>
-#include <covey/task/moved.hpp>
 
 #include <string_view>
 

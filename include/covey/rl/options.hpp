@@ -24,7 +24,6 @@ struct runner_options {
     option_text where{};
     /// @}
 };
-static_assert(std::is_trivially_destructible_v<runner_options>);
 
 /// Options of `runners::sample`.
 struct sample_options {

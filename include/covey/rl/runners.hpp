@@ -5,7 +5,6 @@
 #include <covey/rl/detail/erased.hpp>
 #include <covey/rl/options.hpp>
 #include <covey/rl/rollout.hpp>
-#include <covey/task/moved.hpp>
 #include <covey/task/stream.hpp>
 #include <covey/task/task.hpp>
 
@@ -68,18 +67,17 @@ task<runners> start_runners(runner_options options, environment_factory make, pa
 
 /// Stores text as a string.
 template <class T>
-using stored_argument = std::conditional_t<std::is_convertible_v<const T&, const char*>, std::string, argument_value<T>>;
+using stored_argument = std::conditional_t<std::is_convertible_v<const T&, const char*>, std::string, T>;
 
 }  // namespace detail
 
 /// Starts runners whose environments are constructed from copies of `args`. The policy becomes version 0. Throws errc::bad_argument, as
 /// `spawn_pool`, and what constructing or resetting an environment throws.
 template <environment E, class P, class... Args>
-    requires policy<argument_value<P>> && wire::serializable<argument_value<P>> &&
-             std::constructible_from<E, detail::stored_argument<Args>...>
+    requires policy<P> && wire::serializable<P> && std::constructible_from<E, detail::stored_argument<Args>...>
 task<runners> spawn_runners(runner_options options, const P& first, const Args&... args) {
     return detail::start_runners(options, detail::pack_environment<E, detail::stored_argument<Args>...>(args...),
-                                 detail::pack_policy<argument_value<P>>(first));
+                                 detail::pack_policy<P>(first));
 }
 
 }  // namespace covey::rl

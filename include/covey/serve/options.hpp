@@ -38,7 +38,6 @@ struct options {
     duration drain_timeout = std::chrono::minutes(10);       ///< how long a stopping instance waits for its requests
     duration rollback_window = std::chrono::seconds(1);      ///< how long an update watches its instances after the last has started
 };
-static_assert(std::is_trivially_destructible_v<options>);
 
 /// The state of a deployment. The request counts cover all peers and are sampled ten times a second.
 struct deployment_status {

@@ -186,7 +186,7 @@ private:
                     }
                     if (reply->forwarded) request.throw_forwarded(*reply->forwarded);
                     has_items = true;
-                    co_yield covey::moved(reply->value.value());
+                    co_yield std::move(reply->value.value());
                 }
             } catch (const error& e) {
                 if (has_items || !request.retry_after(e)) throw;

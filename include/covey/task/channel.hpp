@@ -3,7 +3,6 @@
 
 #include <covey/task/detail/as_task.hpp>
 #include <covey/task/detail/race.hpp>
-#include <covey/task/moved.hpp>
 
 #include <concepts>
 #include <cstddef>
@@ -157,11 +156,6 @@ public:
     /// `co_await c.send(v)`: waits for room and gives true, or false if the channel is or gets closed. `v` is moved from
     /// only when it was sent: after false and after `stopped` it is still there.
     send_awaiter send(T&& value) noexcept { return send_awaiter(*this, value); }
-    /// The same for `moved(v)`.
-    send_awaiter send(detail::moved_value<T> value) noexcept {
-        T&& target = value;
-        return send_awaiter(*this, target);
-    }
     /// The same with a copy.
     send_copy_awaiter send(const T& value)
         requires std::copy_constructible<T>

@@ -1,7 +1,6 @@
 // co_invoke: calls a function object that is a coroutine, and keeps it alive until that coroutine has ended.
 #pragma once
 
-#include <covey/task/moved.hpp>
 #include <covey/task/stream.hpp>
 #include <covey/task/task.hpp>
 
@@ -14,7 +13,7 @@ namespace covey {
 namespace detail {
 
 template <class F, class... Args>
-using co_invoke_result = decltype(std::declval<std::decay_t<F>&>()(std::declval<argument_value<std::decay_t<Args>>>()...));
+using co_invoke_result = decltype(std::declval<std::decay_t<F>&>()(std::declval<std::decay_t<Args>>()...));
 
 template <class T>
 struct invoked;
@@ -31,7 +30,7 @@ struct invoked<stream<T>> {
     template <class F, class... Args>
     static stream<T> run(F f, Args... args) {
         stream<T> inner = f(std::move(args)...);
-        while (std::optional<T> value = co_await inner.next()) co_yield covey::moved(*value);
+        while (std::optional<T> value = co_await inner.next()) co_yield std::move(*value);
     }
 };
 
@@ -51,8 +50,7 @@ auto co_invoke(F&& f, Args&&... args) -> detail::co_invoke_result<F, Args...> {
     using result = detail::co_invoke_result<F, Args...>;
     static_assert(detail::is_task<result> || detail::is_stream<result>,
                   "co_invoke calls coroutines: functions that return a task or a stream");
-    return detail::invoked<result>::template run<std::decay_t<F>, argument_value<std::decay_t<Args>>...>(std::forward<F>(f),
-                                                                                                         std::forward<Args>(args)...);
+    return detail::invoked<result>::template run<std::decay_t<F>, std::decay_t<Args>...>(std::forward<F>(f), std::forward<Args>(args)...);
 }
 
 }  // namespace covey

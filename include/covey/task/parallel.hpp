@@ -2,7 +2,6 @@
 #pragma once
 
 #include <covey/task/detail/loops.hpp>
-#include <covey/task/moved.hpp>
 #include <covey/task/when_all.hpp>
 
 #include <concepts>
@@ -81,27 +80,27 @@ task<void> parallel_for(R&& range, F&& f) {
 /// the range is divided differs from run to run: a sum of floating-point numbers may differ in its last digits. Chunks,
 /// exceptions, stop requests and lifetimes are as in parallel_for.
 template <detail::loop_range R, class T, class Op>
-task<argument_value<T>> parallel_reduce(R&& range, T init, Op&& op) {
-    return detail::make_reduce(detail::source_of(range), static_cast<std::uint64_t>(std::size(range)),
-                               static_cast<argument_value<T>&&>(init), std::forward<Op>(op), detail::as_it_is{});
+task<T> parallel_reduce(R&& range, T init, Op&& op) {
+    return detail::make_reduce(detail::source_of(range), static_cast<std::uint64_t>(std::size(range)), std::move(init),
+                               std::forward<Op>(op), detail::as_it_is{});
 }
 
 /// The same of f(element), which may be a task.
 template <detail::loop_range R, class T, class Op, class F>
     requires std::invocable<F&, std::iter_reference_t<detail::iterator_of<R>>>
-task<argument_value<T>> parallel_reduce(R&& range, T init, Op&& op, F&& f) {
-    return detail::make_reduce(detail::source_of(range), static_cast<std::uint64_t>(std::size(range)),
-                               static_cast<argument_value<T>&&>(init), std::forward<Op>(op), std::forward<F>(f));
+task<T> parallel_reduce(R&& range, T init, Op&& op, F&& f) {
+    return detail::make_reduce(detail::source_of(range), static_cast<std::uint64_t>(std::size(range)), std::move(init),
+                               std::forward<Op>(op), std::forward<F>(f));
 }
 
 /// The same of f(i), for each i from `first` up to, not including, `last`.
 template <detail::loop_index A, detail::loop_index B, class T, class Op, class F>
     requires std::invocable<F&, std::common_type_t<A, B>>
-task<argument_value<T>> parallel_reduce(A first, B last, T init, Op&& op, F&& f) {
+task<T> parallel_reduce(A first, B last, T init, Op&& op, F&& f) {
     using index = std::common_type_t<A, B>;
     const std::uint64_t count = detail::loop_count<index>(first, last);
-    return detail::make_reduce(detail::index_source<index>{static_cast<index>(first)}, count, static_cast<argument_value<T>&&>(init),
-                               std::forward<Op>(op), std::forward<F>(f));
+    return detail::make_reduce(detail::index_source<index>{static_cast<index>(first)}, count, std::move(init), std::forward<Op>(op),
+                               std::forward<F>(f));
 }
 
 /// `auto results = co_await parallel_invoke(f, g, h)`: calls them all, on as many threads as are free, and gives a tuple of

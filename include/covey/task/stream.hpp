@@ -5,7 +5,6 @@
 #include <covey/task/context.hpp>
 #include <covey/task/detail/promise.hpp>
 #include <covey/task/detail/stream_state.hpp>
-#include <covey/task/moved.hpp>
 
 #include <atomic>
 #include <concepts>
@@ -75,10 +74,6 @@ public:
         requires std::constructible_from<T, U&&>
     to_consumer yield_value(U&& value) noexcept(std::is_nothrow_constructible_v<T, U&&>) {
         m_value.emplace(std::forward<U>(value));
-        return {this};
-    }
-    to_consumer yield_value(moved_value<T> value) noexcept(std::is_nothrow_move_constructible_v<T>) {
-        m_value.emplace(static_cast<T&&>(value));
         return {this};
     }
     to_consumer yield_value(stopped) noexcept {

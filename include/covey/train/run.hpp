@@ -6,7 +6,6 @@
 #include <covey/core/option_text.hpp>
 #include <covey/object/packed.hpp>
 #include <covey/place/team.hpp>
-#include <covey/task/moved.hpp>
 #include <covey/train/arguments.hpp>
 #include <covey/train/session.hpp>
 
@@ -36,7 +35,6 @@ struct run_options {
     /// Resumes checkpoints that another function has saved, or one with other arguments. See `may_change` for a single argument.
     bool allow_changes = false;
 };
-static_assert(std::is_trivially_destructible_v<run_options>);
 
 /// Thrown when ranks have waited for `stall_timeout`. The message names the rank, process and host that they waited for.
 class stalled : public basic_error<> {

@@ -172,6 +172,5 @@ struct options {
     /// Whether a resumed study may have another command or script. The earlier results still count, and unfinished trials start over.
     bool accept_changes = false;
 };
-static_assert(std::is_trivially_destructible_v<options>);
 
 }  // namespace covey::tune

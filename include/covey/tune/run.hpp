@@ -1,7 +1,6 @@
 // tune::run: runs a study.
 #pragma once
 
-#include <covey/task/moved.hpp>
 #include <covey/tune/detail/launcher.hpp>
 
 #include <concepts>

@@ -2,7 +2,6 @@
 #pragma once
 
 #include <covey/call/context.hpp>
-#include <covey/task/moved.hpp>
 #include <covey/task/task.hpp>
 #include <covey/tune/detail/messages.hpp>
 #include <covey/tune/detail/state_format.hpp>
@@ -94,9 +93,9 @@ public:
     /// Reports a value as `report` does, and replaces the trial's checkpoint with a copy of `state`; in a team, with that of rank 0.
     /// Both are durable when the task ends. The state with the best value is kept too; see results::restore_best.
     template <class State>
-        requires wire::serializable<argument_value<State>>
+        requires wire::serializable<State>
     task<void> commit(std::int64_t step, double value, const State& state) {
-        return commit_bytes(step, value, is_first_rank() ? detail::encode_state<argument_value<State>>(state) : detail::state_bytes());
+        return commit_bytes(step, value, is_first_rank() ? detail::encode_state<State>(state) : detail::state_bytes());
     }
     /// Loads the last committed state, which with `pbt` may be a donor's, or returns false if there is none. `state` must outlive the
     /// task. Throws errc::bad_argument if another type was committed, and another exception if the checkpoint is missing or damaged.

@@ -50,7 +50,7 @@ private:
 };
 
 covey::stream<channel_item> items_of_end(std::shared_ptr<channel_end> from) {
-    while (std::optional<channel_item> next = co_await from->read()) co_yield covey::moved(*next);
+    while (std::optional<channel_item> next = co_await from->read()) co_yield std::move(*next);
 }
 
 /// Never returns, because more may come from the daemon.
@@ -71,8 +71,7 @@ covey::task<std::unique_ptr<remote_channel>> await_opening(covey::peer_id daemon
 
 covey::task<std::unique_ptr<remote_channel>> connect_lasting(covey::peer_id daemon, channel_request request, std::uint64_t key,
                                                              std::uint32_t timeout_s) {
-    covey::stream<channel_item> items =
-        covey::remote_stream(covey::on(daemon), open_lasting_channel, covey::moved(request), key, timeout_s);
+    covey::stream<channel_item> items = covey::remote_stream(covey::on(daemon), open_lasting_channel, std::move(request), key, timeout_s);
     co_return co_await await_opening(daemon, std::move(items), key);
 }
 
@@ -156,7 +155,7 @@ covey::task<std::unique_ptr<remote_channel>> open_channel_at(covey::peer_id daem
         const auto timeout_s = static_cast<std::uint32_t>(reconnect_timeout().count());
         co_return co_await connect_lasting(daemon, request, random_id() | (std::uint64_t{1} << 63), timeout_s);
     }
-    co_return co_await await_opening(daemon, covey::remote_stream(covey::on(daemon), open_channel, covey::moved(request)), 0);
+    co_return co_await await_opening(daemon, covey::remote_stream(covey::on(daemon), open_channel, std::move(request)), 0);
 }
 
 covey::task<void> join_channel(std::unique_ptr<remote_channel> far, std::shared_ptr<channel_end> near) {

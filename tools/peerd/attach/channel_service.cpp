@@ -288,13 +288,13 @@ covey::stream<channel_item> open_channel(covey::context& ctx, channel_request re
     const std::shared_ptr<channel_end> end = co_await opening.open();
     channel_item first{channel_item::type::absent};
     if (!end) {
-        co_yield covey::moved(first);
+        co_yield std::move(first);
         co_return;
     }
     const listed_channel listed(std::move(table), ctx.caller(), end);
     first = {channel_item::type::opened, listed.number(), std::move(opening.note)};
-    co_yield covey::moved(first);
-    while (std::optional<channel_item> next = co_await end->read()) co_yield covey::moved(*next);
+    co_yield std::move(first);
+    while (std::optional<channel_item> next = co_await end->read()) co_yield std::move(*next);
 }
 
 covey::stream<channel_item> open_lasting_channel(covey::context& ctx, channel_request request, std::uint64_t key, std::uint32_t timeout_s) {
@@ -321,14 +321,14 @@ covey::stream<channel_item> open_lasting_channel(covey::context& ctx, channel_re
         }
     }
     if (!connection) {
-        co_yield covey::moved(first);
+        co_yield std::move(first);
         co_return;
     }
     const listed_channel listed(std::move(table), ctx.caller(), connection);
     first.kind = channel_item::type::opened;
     first.number = listed.number();
-    co_yield covey::moved(first);
-    while (std::optional<channel_item> next = co_await connection->read()) co_yield covey::moved(*next);
+    co_yield std::move(first);
+    while (std::optional<channel_item> next = co_await connection->read()) co_yield std::move(*next);
 }
 
 covey::task<void> write_channel(covey::context& ctx, std::uint64_t channel, covey::stream<channel_item> items) {

@@ -67,7 +67,7 @@ covey::task<void> report_activity(const record_store& records, const job_host& h
         if (!leader || !(is_due || tells_demand)) continue;
         sent = steady_ms();
         try {
-            co_await covey::remote(covey::on(leader, {.deadline = 2s}), report_host_activity, covey::moved(activity));
+            co_await covey::remote(covey::on(leader, {.deadline = 2s}), report_host_activity, std::move(activity));
         } catch (const std::exception&) {
             // A report is repeated, and the last one expires.
         }

@@ -31,7 +31,7 @@ covey::stream<std::string> pieces_of_blob(const bundle::blob& blob) {
         } else if (!file.read(piece.data(), std::ssize(piece))) {
             throw std::runtime_error("cannot read " + blob.path + ", or it has changed while it was sent");
         }
-        co_yield covey::moved(piece);
+        co_yield std::move(piece);
     }
 }
 

@@ -93,14 +93,14 @@ covey::stream<happening> run_peers(covey::context& ctx, job_order order) {
         failure.text = e.what();
     }
     if (!failure.text.empty()) {
-        co_yield covey::moved(failure);
+        co_yield std::move(failure);
         co_return;
     }
     if (launch.free_gpus) {
         happening warning{happening::what::error_output, failure.peer, 0,
                           "peerd: warning: submitted jobs have GPUs of this machine, which leaves this job " +
                               std::to_string(launch.free_gpus->size()) + "; with --gpus it waits for its own\n"};
-        co_yield covey::moved(warning);
+        co_yield std::move(warning);
     }
     launch = {};
     if (ctx.stop_token().stop_requested()) throw covey::stopped{};
@@ -117,7 +117,7 @@ covey::stream<happening> run_peers(covey::context& ctx, job_order order) {
         std::optional<happening> next = job->next();
         if (next) {
             here.has_read();
-            co_yield covey::moved(*next);
+            co_yield std::move(*next);
         } else if (job->has_ended()) {
             co_return;
         } else {
@@ -161,7 +161,7 @@ covey::stream<happening> tell_log(covey::context& ctx, std::string job, bool fol
         while (from < end) {
             std::optional<happening> next = found->logged(from);
             if (!next) break;
-            co_yield covey::moved(*next);
+            co_yield std::move(*next);
         }
         if (is_last) co_return;
         // Who starts the job has the event.

@@ -65,7 +65,7 @@ covey::task<void> report_to_daemon(covey::peer_id daemon, std::shared_ptr<job_mo
     try {
         for (bool is_wanted = true; is_wanted;) {
             job_report report = co_await covey::blocking(measure);
-            is_wanted = co_await covey::remote(covey::on(daemon), offer_report, covey::moved(report));
+            is_wanted = co_await covey::remote(covey::on(daemon), offer_report, std::move(report));
             co_await covey::schedule_after(std::chrono::milliseconds(400));
         }
     } catch (const std::exception&) {

@@ -15,7 +15,7 @@ covey::task<std::optional<std::vector<job_assignment>>> relay_report(covey::cont
     const covey::peer_id leader = for_daemon<record_store>(ctx).leader_of(store);
     if (!leader) co_return std::nullopt;
     const covey::call_options to_leader = covey::on(leader, {.deadline = std::chrono::milliseconds(report.lease_ms / 4)});
-    co_return co_await covey::remote(to_leader, report_to_scheduler, covey::moved(report));
+    co_return co_await covey::remote(to_leader, report_to_scheduler, std::move(report));
 }
 
 covey::task<bool> job_agent::report_once(covey::duration deadline, bool applies) const {
@@ -26,10 +26,10 @@ covey::task<bool> job_agent::report_once(covey::duration deadline, bool applies)
         const covey::call_options there = covey::on(path.peer, {.deadline = deadline});
         host_report own = runner.report();
         if (path.peer && path.relay == 0) {
-            assigned = co_await covey::remote(there, report_to_scheduler, covey::moved(own));
+            assigned = co_await covey::remote(there, report_to_scheduler, std::move(own));
         } else if (path.peer) {
             const std::uint64_t store = records.status().store;
-            assigned = co_await covey::remote(there, relay_report, store, covey::moved(own));
+            assigned = co_await covey::remote(there, relay_report, store, std::move(own));
         }
     } catch (const std::exception&) {
         // The next report takes another path, and the lease covers the rest.

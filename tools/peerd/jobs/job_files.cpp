@@ -37,7 +37,7 @@ covey::stream<std::string> read_job_file(covey::context& ctx, std::string hash) 
         std::string piece(std::size_t{64} << 10, '\0');
         file.read(piece.data(), static_cast<std::streamsize>(piece.size()));
         piece.resize(static_cast<std::size_t>(file.gcount()));
-        co_yield covey::moved(piece);
+        co_yield std::move(piece);
     }
 }
 

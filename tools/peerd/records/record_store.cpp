@@ -174,7 +174,7 @@ struct record_store::state {
 
     covey::task<void> send(covey::peer_id to, replica_message message) {
         try {
-            co_await covey::remote(covey::on(to, {.deadline = 10s}), deliver_to_replica, covey::moved(message));
+            co_await covey::remote(covey::on(to, {.deadline = 10s}), deliver_to_replica, std::move(message));
         } catch (...) {
             // The protocol tolerates lost messages.
         }

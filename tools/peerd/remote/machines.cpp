@@ -208,7 +208,7 @@ private:
             if (on.is_added) co_await bring_with_retries(on);
             if (on.is_added && m_is_ending) throw std::runtime_error("the job has ended");  // the request to end has found nothing there
             job_order order = order_for(on);
-            covey::stream<happening> all = covey::remote_stream(covey::on(on.id), run_peers, covey::moved(order));
+            covey::stream<happening> all = covey::remote_stream(covey::on(on.id), run_peers, std::move(order));
             while (std::optional<happening> next = co_await all.next()) {
                 if (next->kind != happening::what::stopped && (next->peer < on.first || next->peer - on.first >= on.count)) continue;
                 if (next->kind >= happening::what::listening) continue;  // no daemon sends those for workers
@@ -322,7 +322,7 @@ event_queue::event_queue() : ready(eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK)) {
 }
 
 covey::task<void> event_queue::push(happening what) {
-    co_await events.send(covey::moved(what));
+    co_await events.send(std::move(what));
     eventfd_write(ready.get(), 1);
 }
 

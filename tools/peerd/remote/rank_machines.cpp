@@ -73,7 +73,7 @@ private:
             if (index != 0) co_await m_may_start.wait();
             if (m_is_ending) throw covey::stopped{};
             job_order order = order_for(index, m_files.hash);
-            covey::stream<happening> all = covey::remote_stream(covey::on(on.id), run_peers, covey::moved(order));
+            covey::stream<happening> all = covey::remote_stream(covey::on(on.id), run_peers, std::move(order));
             while (std::optional<happening> next = co_await all.next()) {
                 if (next->kind != happening::what::stopped && next->peer - on.first >= on.count) continue;
                 if (next->kind == happening::what::started || next->kind == happening::what::exited || next->kind == happening::what::added)

@@ -99,7 +99,7 @@ task<covey::actor<instance>> spawn_in_slot(const covey::call_options& slot, orde
     covey::call_options options = covey::on(slot.target);
     options.reservation = slot.reservation;
     return covey::remote(options, covey::fn<extension::make_actor_there<instance, order, actor_plan>>, covey::actor_options().mailbox,
-                         covey::moved(what), covey::moved(plan));
+                         std::move(what), std::move(plan));
 }
 
 task<void> end_lost_actor(covey::actor<instance> lost) {

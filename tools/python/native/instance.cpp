@@ -318,7 +318,7 @@ covey::stream<outcome> resident::items_of(order what, std::vector<covey::byte_ob
     arrivals found = co_await fetch_arguments(&what.inputs, std::move(needed));
     if (!found.lost.empty()) {
         outcome refusal = outcome_of(std::move(found.lost));
-        co_yield covey::moved(refusal);
+        co_yield std::move(refusal);
         co_return;
     }
     running sent = co_await send(std::move(what), m_number, std::move(found.fetched), is_exclusive);
@@ -339,19 +339,19 @@ covey::stream<outcome> resident::items_of(order what, std::vector<covey::byte_ob
     std::optional<outcome> first;
     if (is_open && process->is_alive()) sent = co_await send(step, m_number, fetched_objects(), is_exclusive);
     if (sent.work != nullptr && is_exclusive) first = co_await finish_sent();
-    co_yield covey::moved(opened);
+    co_yield std::move(opened);
     if (!is_open) co_return;
     while (first || sent.work != nullptr) {
         outcome answer;
         if (first) answer = *std::exchange(first, std::nullopt);
         if (sent.work != nullptr) answer = co_await finish_sent();
         const bool is_last = answer.is != status::returned;
-        co_yield covey::moved(answer);
+        co_yield std::move(answer);
         if (is_last) co_return;
         if (process->is_alive()) sent = co_await send(step, m_number, fetched_objects(), is_exclusive);
     }
     outcome lost = failure_of(covey::errc::peer_lost, "the actor's process has ended during " + step.how.title);
-    co_yield covey::moved(lost);
+    co_yield std::move(lost);
 }
 
 bool resident::interrupt(const call_key& key) {

@@ -189,7 +189,7 @@ covey::stream<outcome> items_of(order what, std::uint64_t gpus, std::vector<cove
         const bool is_last = answer.is != status::returned;
         if (is_last && process != nullptr) pool->give_back(std::exchange(process, nullptr));
         answer.by = host.calls().self();
-        co_yield covey::moved(answer);
+        co_yield std::move(answer);
         if (is_last) co_return;
         const covey::task_context here = co_await covey::get_context();
         worker_slot held(*pool, here);

@@ -24,7 +24,7 @@ stream<T> with_time_limit(stream<T> items, duration limit) {
         if (left <= duration::zero()) throw error(errc::timed_out, "an actor's stream did not end within its deadline");
         std::optional<T> item = co_await timeout(next_of(items), left);
         if (!item) co_return;
-        co_yield covey::moved(*item);
+        co_yield std::move(*item);
     }
 }
 
@@ -49,7 +49,7 @@ public:
         const task_context& reader = co_await get_context();
         const numbered_actor callee{id_of(*handle).number, reader.turn};  // nvcc passes the wrong type to Clang for a temporary
         stream<item> items = items_of(request(options, callee, std::move(arguments)));
-        while (std::optional<item> each = co_await items.next()) co_yield covey::moved(*each);
+        while (std::optional<item> each = co_await items.next()) co_yield std::move(*each);
     }
 
     static stream<item> read_named(named_call unstarted, values arguments) {
@@ -78,7 +78,7 @@ public:
         }
         call.is_answered();
         stream<item> items = items_of(std::move(messages));
-        while (std::optional<item> each = co_await items.next()) co_yield covey::moved(*each);
+        while (std::optional<item> each = co_await items.next()) co_yield std::move(*each);
     }
 
     /// What other peers call.
@@ -102,13 +102,13 @@ private:
         if (!method::template is_const<Actor, M> && is_guarded(reader)) co_await permit_effect();
         co_await without_result(std::move(opening));
         do {
-            co_yield covey::moved(self->m_item);
+            co_yield std::move(self->m_item);
             co_await self->step();
         } while (self->m_item);
     }
     static stream<item> items_of(stream<message> messages) {
         while (std::optional<message> each = co_await messages.next()) {
-            if (*each) co_yield covey::moved(**each);
+            if (*each) co_yield std::move(**each);
         }
     }
 

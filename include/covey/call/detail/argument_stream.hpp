@@ -128,7 +128,7 @@ public:
                 continue;
             }
             if (!item) co_return;
-            co_yield covey::moved(*item);
+            co_yield std::move(*item);
         }
     }
     void call_ended() noexcept override {
@@ -241,7 +241,7 @@ stream<T> decode_argument_items(std::shared_ptr<argument_items> items) {
                 items->grant(*channel, again);
             }
         }
-        co_yield covey::moved(item);
+        co_yield std::move(item);
     }
 }
 

@@ -100,7 +100,7 @@ private:
             }
             self.check_step();
             if (!self.m_item) co_return;
-            co_yield covey::moved(*self.m_item);
+            co_yield std::move(*self.m_item);
         }
     }
 

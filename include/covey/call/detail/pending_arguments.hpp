@@ -101,7 +101,7 @@ Stream stream_when_ready(Start start, pending_argument<Kept>... arguments) {
     (waits.push_back(arguments.wait()), ...);
     co_await when_all(std::move(waits));
     Stream items = start(arguments.take()...);
-    while (auto each = co_await items.next()) co_yield covey::moved(*each);
+    while (auto each = co_await items.next()) co_yield std::move(*each);
 }
 
 template <class Result, class Start, class... Kept, class... Args>

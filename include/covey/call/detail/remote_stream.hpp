@@ -155,7 +155,7 @@ stream<typename Signature::item> stream_here(call_service& service, const functi
             co_return;
         }
         wire::detail::unshare(*each);
-        co_yield covey::moved(*each);
+        co_yield std::move(*each);
     }
 }
 
@@ -169,7 +169,7 @@ stream<typename Signature::item> remote_stream_call(call_options options, reques
     if (call.target == call.service.self()) {
         stream<item> here = stream_here<Signature>(call.service, entry, f, std::move(arguments), call.terms);
         while (std::optional<item> each = co_await here.next()) {
-            co_yield covey::moved(*each);
+            co_yield std::move(*each);
         }
         co_return;
     }
@@ -196,7 +196,7 @@ stream<typename Signature::item> remote_stream_call(call_options options, reques
             if (is_congested(*channel)) co_await wait_to_grant(channel, items->items());
             items->grant(again);
         }
-        co_yield covey::moved(each);
+        co_yield std::move(each);
     }
 }
 

@@ -318,7 +318,7 @@ auto map_function(const F& f, Shared&&... shared) {
     if constexpr (sizeof...(Shared) == 0) {
         return unshared_function<decltype(map_callee<Input>(f))>{map_callee<Input>(f)};
     } else {
-        using target = call_target<F, Input, typename unborrowed<typename unmoved<std::decay_t<Shared>>::type>::type...>;
+        using target = call_target<F, Input, typename unborrowed<std::decay_t<Shared>>::type...>;
         static_assert(target::signature::arity == 1 + sizeof...(Shared),
                       "covey: the function of a map takes one input and then the shared arguments, which follow any map_options");
         static_assert(!target::signature::reads_stream, "covey: a map with shared arguments cannot pass a stream to its function");

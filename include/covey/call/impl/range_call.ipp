@@ -195,7 +195,7 @@ COVEY_INLINE stream<std::vector<range_outcome>> send_range(range_order order) {
     std::vector<bool> is_done(order.calls.size());
     std::size_t left = is_done.size();
     captured_error failure{static_cast<std::uint16_t>(errc::peer_lost), {}, "a peer stopped the calls that it made for a map", receiver};
-    stream<std::vector<range_outcome>> reports = attached_stream(on(receiver), control_fn<serve_range>(), covey::moved(order));
+    stream<std::vector<range_outcome>> reports = attached_stream(on(receiver), control_fn<serve_range>(), std::move(order));
     for (;;) {
         std::optional<std::vector<range_outcome>> report;
         try {

@@ -107,7 +107,8 @@ public:
                 .input_id = not_counted, .steps = part.steps, .output = {.what = sink::kind::count, .id = not_counted}, .sizes = sizes};
             task_feed feed{{slice_group{returned.schema}}, true};
             std::vector<byte_object> near;
-            const started_task started = co_await remote({.idempotent = true}, fn<start_task>, moved(spec), moved(feed), std::move(near));
+            const started_task started =
+                co_await remote({.idempotent = true}, fn<start_task>, std::move(spec), std::move(feed), std::move(near));
             // An aggregate without keys has a row even then, which the next stage makes itself only for input without columns.
             schema = started.output.rows == 0 ? started.output.schema : std::string();
         }
@@ -163,7 +164,7 @@ private:
         }
         // A retry is a new attempt, with a file of its own.
         started_task started =
-            co_await remote({.retries = 0, .any_of = m_candidates}, fn<start_task>, moved(spec), moved(*feed), std::move(near));
+            co_await remote({.retries = 0, .any_of = m_candidates}, fn<start_task>, std::move(spec), std::move(*feed), std::move(near));
         m_links[i].paused = std::move(started.rest);
         co_return std::move(started.output);
     }
@@ -171,7 +172,7 @@ private:
     /// Feeds a segment's task, and passes its output on until it needs more.
     task<void> pump(std::size_t i, task_feed* feed) {
         for (auto state = task_output::state::has_more; state == task_output::state::has_more && !m_is_done; *feed = {}) {
-            task<task_output> call = m_links[i].paused ? m_links[i].paused->call<&paused_task::resume>(moved(*feed)) : start(i, feed);
+            task<task_output> call = m_links[i].paused ? m_links[i].paused->call<&paused_task::resume>(std::move(*feed)) : start(i, feed);
             task_output output = co_await std::move(call);
             absorb(output, i == 0);
             state = output.then;
@@ -286,7 +287,7 @@ private:
             task_feed feed = m_first_feed;
             std::vector<byte_object> near;
             task<started_task> searching =
-                remote({.retries = 0, .any_of = m_candidates}, fn<start_task>, moved(spec), moved(feed), std::move(near));
+                remote({.retries = 0, .any_of = m_candidates}, fn<start_task>, std::move(spec), std::move(feed), std::move(near));
             try {
                 const started_task started = co_await std::move(searching);
                 for (const failed_row& each : started.output.failed) {

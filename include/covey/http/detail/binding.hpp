@@ -291,7 +291,7 @@ private:
             } else {
                 converted = detail::to_event(*item);
             }
-            co_yield covey::moved(converted);
+            co_yield std::move(converted);
         }
         tokens.finish();
     }

@@ -246,7 +246,7 @@ inline stream<server_event> generate_text(const model* served, exchange* current
         } else {
             piece.data = event_text(answer);
         }
-        co_yield covey::moved(piece);
+        co_yield std::move(piece);
     }
 }
 

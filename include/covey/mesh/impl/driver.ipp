@@ -126,7 +126,7 @@ public:
                 change.subject = change.now->members.front();
                 change.number = at.after = change.now->number;
             }
-            co_yield covey::moved(change);
+            co_yield std::move(change);
         }
     }
 

@@ -19,7 +19,7 @@ namespace covey::detail {
 
 /// The type of the value that an argument stands for.
 template <class Arg>
-struct input_value : unmoved<Arg> {};
+struct input_value : std::type_identity<Arg> {};
 template <class T>
 struct input_value<future<T>> : std::type_identity<T> {};
 template <class T>

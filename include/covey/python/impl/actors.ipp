@@ -37,7 +37,7 @@ inline stream<reply> create_for_caller(request what) {
     companion_ptr started;
     task<reply> creating = create_here(std::move(what), &started, 0);
     reply answer = co_await std::move(creating);
-    co_yield moved(answer);
+    co_yield std::move(answer);
     event never_set;
     co_await never_set.wait();
 }

@@ -102,6 +102,6 @@ const value& argument_for(const export_entry& entry, const request& what, std::s
 
 task<reply> serve(context& about, request what) { return serve_request(&about, std::move(what)); }
 
-task<reply> call_serve(call_options options, request what) { return remote(options, fn<serve>, moved(what)); }
+task<reply> call_serve(call_options options, request what) { return remote(options, fn<serve>, std::move(what)); }
 
 }  // namespace covey::python::detail

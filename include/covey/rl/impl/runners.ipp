@@ -47,7 +47,7 @@ inline stream<rollout> sample_synchronously(shared_group group, std::uint32_t st
         std::vector<rollout> parts = co_await when_all(std::move(calls));
         rollout all = std::move(parts.front());
         for (std::size_t i = 1; i < parts.size(); ++i) append(all, std::exchange(parts[i], {}));
-        co_yield covey::moved(all);
+        co_yield std::move(all);
     }
 }
 
@@ -89,7 +89,7 @@ inline stream<rollout> sample_asynchronously(shared_group group, sample_options 
             ++parts;
         }
         co_await schedule();  // sends the new requests before the caller occupies this thread
-        co_yield covey::moved(all);
+        co_yield std::move(all);
     }
 }
 

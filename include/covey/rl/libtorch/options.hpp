@@ -93,7 +93,5 @@ struct sac_options {
     mlp_options mlp{.hidden_size = 256, .activation = activation::relu};  ///< of each critic, and of the actor unless one is supplied
     input_options inputs{};                                               ///< see there
 };
-static_assert(std::is_trivially_destructible_v<ppo_options> && std::is_trivially_destructible_v<impala_options> &&
-              std::is_trivially_destructible_v<dqn_options> && std::is_trivially_destructible_v<sac_options>);
 
 }  // namespace covey::rl

@@ -193,9 +193,9 @@ stream<reply_of<T, M>> handle_stream(context* about, request_header header, type
         self->is_suspended = next.value.has_value();
         if (!self->is_suspended) co_return;
         turn.unlock();
-        co_yield covey::moved(next);
+        co_yield std::move(next);
     }
-    co_yield covey::moved(next);
+    co_yield std::move(next);
 }
 
 /// What routers call. Statistics and crash reports show it under M's name.

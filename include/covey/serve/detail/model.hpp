@@ -102,8 +102,7 @@ std::unique_ptr<model> make_model(const packed& arguments) {
 
 /// How a constructor argument is stored.
 template <class Arg>
-using stored =
-    std::conditional_t<std::is_convertible_v<Arg, std::string_view>, std::string, typename covey::detail::unmoved<std::decay_t<Arg>>::type>;
+using stored = std::conditional_t<std::is_convertible_v<Arg, std::string_view>, std::string, std::decay_t<Arg>>;
 
 template <class T, class... Args>
 version version_of(Args&&... args) {

@@ -43,7 +43,7 @@ stream<T> forward_events(stream<T> events, std::unique_ptr<stream_sharing> shari
             continue;
         }
         if (!*event || sharing->closed.stop_requested()) co_return;
-        co_yield covey::moved(**event);
+        co_yield std::move(**event);
     }
 }
 

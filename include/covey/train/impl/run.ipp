@@ -130,7 +130,7 @@ inline task<packed> run_job(team_options options, job what, argument_record argu
         std::uint64_t& digest = what.recorded[each.first].digest;
         digest = hash_combine(digest + 1, contents);
     }
-    co_return co_await run_team(options, fn<run_rank>, moved(what));
+    co_return co_await run_team(options, fn<run_rank>, std::move(what));
 }
 
 COVEY_INLINE task<packed> run_packed(const run_options& options, rank_function function, packed arguments, argument_record recorded) {
