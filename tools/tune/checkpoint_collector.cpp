@@ -108,8 +108,7 @@ task<void> copy_checkpoint(covey::peer_id host, const checkpoint_listing* found,
         const fs::path name(each);
         if (name.is_absolute() || std::find(name.begin(), name.end(), "..") != name.end())
             throw std::runtime_error("the checkpoint is not within its trial's folder");
-        task<void> copying = copy_file_from(host, (source / name).string(), target / name);
-        co_await std::move(copying);
+        co_await copy_file_from(host, (source / name).string(), target / name);
     }
     const auto record = [&] { covey::tune::detail::write_saved_model(target, found->model); };
     co_await covey::blocking(record);
@@ -128,8 +127,7 @@ task<std::optional<best_checkpoint>> fetch_best(covey::peer* self, const covey::
         try {
             const auto found = co_await covey::remote(covey::on(host), covey::fn<list_best>, trial->folder, trial->value());
             if (!found) continue;
-            task<void> copying = copy_checkpoint(host, &*found, trial->folder, copy_of(trial->folder));
-            co_await std::move(copying);
+            co_await copy_checkpoint(host, &*found, trial->folder, copy_of(trial->folder));
             best = co_await covey::blocking(find);
         } catch (const std::exception& e) {
             std::fprintf(stderr, "covey-tune: cannot get the best checkpoint in %s: %s\n", trial->folder.c_str(), e.what());

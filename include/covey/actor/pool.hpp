@@ -168,8 +168,7 @@ private:
         for (int number = 1;; ++number) {
             const reservation held = co_await reserve(pool);
             try {
-                task<typename method<M>::result> request = occupy(held, attempt<M>(held, options, values));
-                co_return co_await std::move(request);
+                co_return co_await occupy(held, attempt<M>(held, options, values));
             } catch (const error& e) {
                 if (!held.m_ticket->on_error(e, options, number) || !wire::copyable<decltype(values)>) throw;
             }

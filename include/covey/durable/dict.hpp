@@ -80,8 +80,7 @@ private:
     static task<std::vector<std::pair<Key, Value>>> read_all(detail::collection from) {
         std::vector<std::pair<Key, Value>> all;
         for (detail::request next{.what = op::scan};; next.number = 1) {
-            task<detail::reply> reading = from.call(next);
-            const detail::reply page = co_await std::move(reading);
+            const detail::reply page = co_await from.call(next);
             for (std::size_t i = 0; i + 1 < page.values.size(); i += 2) {
                 all.emplace_back(detail::decode<Key>(page.values[i]), detail::decode<Value>(page.values[i + 1]));
             }

@@ -31,8 +31,7 @@ public:
         m_calls.records().leaves.store(true, std::memory_order_relaxed);
         m_calls.records().leave_by.store(m_end, std::memory_order_relaxed);
         try {
-            const bool has_finished = co_await until(m_half, work->hand_over());
-            if (!has_finished) evict();
+            if (!co_await until(m_half, work->hand_over())) evict();
             const auto in_time = co_await when_all(move_objects(), await_hooks());
             if (!std::get<0>(in_time)) warn("not all objects were handed off");
             if (!std::get<1>(in_time)) warn("actors were not handed off, because no worker was free for their drain hooks");
@@ -76,8 +75,7 @@ private:
         task_context on_workers = m_calls.root_context();
         on_workers.stop = {};
         m_calls.run_detached(run_hooks(&m_calls, m_hooks_ended), on_workers);
-        const bool has_ended = co_await until(m_half, as_task(m_hooks_ended->wait()));
-        if (has_ended) co_return true;
+        if (co_await until(m_half, as_task(m_hooks_ended->wait()))) co_return true;
         evict();
         co_return co_await until(m_end, as_task(m_hooks_ended->wait()));
     }

@@ -29,10 +29,8 @@ public:
     task<void> on_start() { return m_process.start(m_create, cores); }
     task<void> on_stop() { return m_process.stop(); }
     task<data::batch> operator()(data::batch rows) const {
-        task<array<std::uint8_t>> sharing = python::share(data::to_ipc(rows));
-        const array<std::uint8_t> input = co_await std::move(sharing);
-        task<detail::reply> calling = m_process.call(detail::request_of(detail::action::call_method, "apply", input));
-        const detail::reply answer = co_await std::move(calling);
+        const array<std::uint8_t> input = co_await python::share(data::to_ipc(rows));
+        const detail::reply answer = co_await m_process.call(detail::request_of(detail::action::call_method, "apply", input));
         const auto output = std::make_shared<const array<std::uint8_t>>(detail::result_of<array<std::uint8_t>>(answer, m_type));
         co_return data::from_ipc({output->data(), output->size()}, output);
     }

@@ -140,8 +140,7 @@ private:
         for (;;) {
             if (request.must_wait()) co_await request.wait();
             try {
-                task<detail::reply_of<T, M>> sending = request.occupy<detail::reply_of<T, M>>(send<M>(request, values));
-                detail::reply_of<T, M> reply = co_await std::move(sending);
+                detail::reply_of<T, M> reply = co_await request.occupy<detail::reply_of<T, M>>(send<M>(request, values));
                 if (reply.outcome != detail::verdict::accepted) {
                     request.on_refused(reply.outcome);
                     continue;

@@ -33,8 +33,7 @@ template <class T>
 task<T> shield_task(task<T> inner, duration grace) {
     slot<T> value;
     const void* const frame = co_await own_frame();
-    task<void> shielded = run_shielded(untyped_task(std::move(inner), value), grace, frame);
-    co_await std::move(shielded);
+    co_await run_shielded(untyped_task(std::move(inner), value), grace, frame);
     co_return value.value();
 }
 

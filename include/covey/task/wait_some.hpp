@@ -43,8 +43,7 @@ task<std::vector<std::size_t>> wait_some_of(const Range* futures, std::size_t co
     for (const auto& each : *futures) {
         if (each) waits.push_back(each.wait());
     }
-    task<void> waiting = wait_for_count(std::move(waits), count, limit);
-    co_await std::move(waiting);
+    co_await wait_for_count(std::move(waits), count, limit);
     co_return detail::ready_indices(*futures);
 }
 

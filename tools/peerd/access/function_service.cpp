@@ -162,8 +162,7 @@ covey::task<nlohmann::json> function_service::read_and_run(int client) {
 
 covey::task<nlohmann::json> function_service::order_volumes(std::string replica, volume_action action) {
     const volume_order order{action, std::move(replica), false, 3'600'000};
-    covey::task<volume_answer> ordering = m_volumes.control(order);
-    const volume_answer done = co_await std::move(ordering);
+    const volume_answer done = co_await m_volumes.control(order);
     nlohmann::json result;
     result["failure"] = done.failure;
     result["losses"] = nlohmann::json::array();

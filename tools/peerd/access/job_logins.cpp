@@ -121,8 +121,7 @@ covey::task<void> job_logins::answer(descriptor client) {
     nlohmann::json reply;
     try {
         std::string secret = co_await covey::timeout(read_next(client.get()), std::chrono::seconds(30));
-        covey::task<credentials> finding = login_for(std::move(secret));
-        credentials given = co_await std::move(finding);
+        credentials given = co_await login_for(std::move(secret));
         given.addresses = {m_mesh.address};
         for (const covey::member& each : m_records.daemons()) given.addresses.push_back(to_string(each.address()));
         given.addresses.resize(std::min<std::size_t>(given.addresses.size(), 500));
@@ -150,14 +149,11 @@ covey::task<credentials> job_logins::login_for(std::string secret) {
         given.cluster_key = read_small_file(m_mesh.key_file);
         co_return given;
     }
-    covey::task<std::optional<credentials>> asking = ask_authority(m_records, *job);
-    std::optional<credentials> issued = co_await std::move(asking);
+    std::optional<credentials> issued = co_await ask_authority(m_records, *job);
     if (!issued) {
-        covey::task<std::string> checking = require_owner_of_job(state_service<job_service>(), *job);
-        const std::string name = co_await std::move(checking);
+        const std::string name = co_await require_owner_of_job(state_service<job_service>(), *job);
         const bool is_of_user = !owner_in(*job).empty();
-        covey::task<credentials> reading = read_spare_login(m_records, name, is_of_user);
-        issued = co_await std::move(reading);
+        issued = co_await read_spare_login(m_records, name, is_of_user);
         audit({name, is_of_user}, "job login", *job);
     }
     given = std::move(*issued);
@@ -172,8 +168,7 @@ covey::task<credentials> issue_job_login(covey::context& ctx, std::string job) {
     auto& jobs = for_daemon<job_service>(ctx);
     const bool is_of_user = !owner_in(job).empty();
     const std::int64_t checked_ms = wall_clock_ms();
-    covey::task<std::string> checking = require_owner_of_job(jobs, job);
-    const std::string name = co_await std::move(checking);
+    const std::string name = co_await require_owner_of_job(jobs, job);
     const std::string key = accounts_prefix + name;
     credentials made = state_service<issuer>().issue(is_of_user ? invited::user : invited::administrator, name, job_login_lifetime);
     for (int attempt = 0;; ++attempt) {
@@ -186,8 +181,7 @@ covey::task<credentials> issue_job_login(covey::context& ctx, std::string job) {
             throw_failure(failure_code::timed_out, "the record store did not confirm the certificate", "try again");
         add_job_certificate(holder, certificate_hash(made.certificate));
         const std::string value = encode_account(holder);
-        const bool is_written = co_await jobs.records().put(key, stored.version, value);
-        if (!is_written) continue;
+        if (!co_await jobs.records().put(key, stored.version, value)) continue;
         co_await refresh_all_accounts(jobs.records());
         break;
     }

@@ -45,8 +45,7 @@ covey::task<nlohmann::json> use_handle(covey::storage::store blobs, std::string 
     if (!spawned::is_hex(handle, spawned::identity_digits + spawned::key_digits)) co_return found;
     spawned::call_store calls(std::move(blobs));
     const std::string key = handle.substr(spawned::identity_digits);
-    const bool is_known = co_await calls.contains(key);
-    if (!is_known) co_return found;
+    if (!co_await calls.contains(key)) co_return found;
     const std::string identity = co_await calls.identity();
     if (!handle.starts_with(identity)) co_return found;
     const bool has_ended = co_await calls.has_ended(key);
@@ -147,8 +146,7 @@ covey::task<void> stored_calls::wake(std::string app, std::string token) {
             const std::vector<std::string> gateways = co_await gateways_of(app);
             if (gateways.empty()) break;
             covey::task<bool> asking = await_replica(gateways[attempt % gateways.size()], without_owner(app), token);
-            const bool is_awake = co_await covey::timeout(std::move(asking), std::chrono::hours(1));
-            if (is_awake) break;
+            if (co_await covey::timeout(std::move(asking), std::chrono::hours(1))) break;
         } catch (const std::exception&) {
             // Another gateway may answer.
         }

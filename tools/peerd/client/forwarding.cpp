@@ -50,8 +50,7 @@ private:
             is_open = true;
             const std::string& warning = channel->opened.text;
             if (std::exchange(m_last_failure, warning) != warning && !warning.empty()) warn_user(warning);
-            covey::task<void> joined = join_channel(std::move(channel), make_socket_end(std::move(client)));
-            co_await std::move(joined);
+            co_await join_channel(std::move(channel), make_socket_end(std::move(client)));
         } catch (const std::exception& e) {
             if (!is_open && std::exchange(m_last_failure, words_of(e)) != words_of(e))
                 tell_user("cannot forward a connection: ", m_last_failure);

@@ -48,8 +48,7 @@ covey::task<bool> job_agent::report_once(covey::duration deadline, bool applies)
 }
 
 covey::task<void> job_agent::report() const {
-    const bool is_answered = co_await report_once(lease / 4, true);
-    if (!is_answered) co_await report_once(lease / 4, true);
+    if (!co_await report_once(lease / 4, true)) co_await report_once(lease / 4, true);
 }
 
 covey::task<void> job_agent::hand_back() const {

@@ -179,8 +179,7 @@ task<result> send_kill(call_ptr creation, std::string identity) {
     const auto to = std::get<covey::actor<instance>>(created->data.handles.at(0));
     const std::vector<covey::peer_id> hosts = co_await hosts_of(to);
     for (const covey::peer_id each : hosts) {
-        const bool is_killed = co_await kill_on(each, identity);
-        if (is_killed) break;
+        if (co_await kill_on(each, identity)) break;
     }
     co_await end_lost_actor(to);
     co_return result();

@@ -108,8 +108,7 @@ task<result> start_node(const covey::task_context& caller, const std::shared_ptr
 }
 
 task<result> run_in_order(start_position place, task<result> body) {
-    const bool goes_on = co_await place.reach();
-    if (!goes_on) co_return with_status(status::cancelled);
+    if (!co_await place.reach()) co_return with_status(status::cancelled);
     co_return co_await std::move(body);
 }
 

@@ -354,8 +354,7 @@ covey::task<bool> interpreter::read_frames(std::string received) {
 covey::task<void> interpreter::read(std::shared_ptr<interpreter> self, std::string received) {
     std::string failure;
     try {
-        const bool is_idle = co_await self->read_frames(std::move(received));
-        if (is_idle) co_return;
+        if (co_await self->read_frames(std::move(received))) co_return;
     } catch (const std::exception& e) {
         failure = e.what();
     } catch (const covey::stopped&) {

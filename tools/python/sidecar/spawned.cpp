@@ -14,8 +14,7 @@ open_objects<std::shared_ptr<const app::spawned_calls>> replicas;
 
 /// Python answers with a status, and with the result as JSON or the text of the failure.
 covey::task<app::json> call_python(std::string id, fields call) {
-    covey::task<fields> asking = python_link::get().ask(std::move(id), std::move(call));
-    const fields answer = co_await std::move(asking);
+    const fields answer = co_await python_link::get().ask(std::move(id), std::move(call));
     if (answer.at(0) != "200") throw covey::http::status_error(std::stoi(answer.at(0)), answer.at(1));
     co_return app::json::parse(answer.at(1));
 }
@@ -50,8 +49,7 @@ covey::task<fields> use_spawned_calls(operation asked, covey::environment* env) 
         app::invocation what{given.at(2), std::nullopt, app::json::parse(given.at(3), nullptr, false)};
         if (what.arguments.is_discarded())
             throw covey::http::status_error(400, "the arguments have a text or number that JSON cannot hold");
-        covey::task<app::json> spawning = calls->spawn(given.at(1), std::move(what));
-        answer = co_await std::move(spawning);
+        answer = co_await calls->spawn(given.at(1), std::move(what));
     } else if (asked.verb == "calls.wait") {
         answer = co_await calls->wait(given.at(1));
     } else if (asked.verb == "calls.done") {

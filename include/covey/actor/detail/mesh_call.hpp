@@ -131,8 +131,7 @@ private:
                 return start_erased<awaited_call>(*options, m_method.peer_server, std::move(*route),
                                                   member_argument<typename mesh_argument<Ps>::type>(each)...);
             };
-            task<answers> running = std::apply(start, m_arguments);
-            answers received = co_await std::move(running);
+            answers received = co_await std::apply(start, m_arguments);
             check_answers(received.size(), count, options->target);
             for (std::size_t i = 0; i < count; ++i) {
                 if (auto* const given_value = std::get_if<1>(&received[i])) {

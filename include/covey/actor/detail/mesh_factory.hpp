@@ -87,13 +87,11 @@ public:
 private:
     task<void> make_share(const mesh_share* share, std::vector<actor_handle>* made) const override {
         const auto start = [&](const Args&... each) { return remote(on(share->peer), fn<make_members<T, Args...>>, *share, each...); };
-        task<std::vector<actor<T>>> running = std::apply(start, *m_arguments);
-        const std::vector<actor<T>> members = co_await std::move(running);
+        const std::vector<actor<T>> members = co_await std::apply(start, *m_arguments);
         detail::handles_of(members).swap(*made);
     }
     task<actor_handle> make_alone(actor_options options) const override {
-        task<actor<T>> spawning = detail::spawn_any<T>(options, *m_arguments);
-        const actor<T> made = co_await std::move(spawning);
+        const actor<T> made = co_await detail::spawn_any<T>(options, *m_arguments);
         co_return made.handle();
     }
 

@@ -64,8 +64,7 @@ inline task<std::shared_ptr<attempt_result>> repeat_named_call(named_call call, 
             owning_ptr<attempt_result> allocated;
             untyped_task attempt = request->attempt(options, std::move(sent), allocated);
             const std::shared_ptr<attempt_result> result(allocated.release());
-            task<void> running = call.limit(run_named_attempt(std::move(attempt), result), options.deadline);
-            co_await std::move(running);
+            co_await call.limit(run_named_attempt(std::move(attempt), result), options.deadline);
             call.is_answered();
             co_return result;
         } catch (const received_exception&) {

@@ -128,8 +128,7 @@ COVEY_INLINE task<void> actor_work::run_timer(std::shared_ptr<actor_work> self, 
         try {
             co_await schedule_after(period);
             if (all_at(*self->m_home).is_job_ending()) co_return;  // the job waits for its actors to be idle
-            task<void> running = tick(self);
-            co_await std::move(running);
+            co_await tick(self);
         } catch (const stopped&) {
             if (self->m_has_ended || self->m_actor.expired()) co_return;
             self->warn("a timer", "has awaited something that was cancelled");

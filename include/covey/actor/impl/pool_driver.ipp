@@ -48,8 +48,7 @@ COVEY_INLINE task<void> pool_driver::ticket::wait() {
         co_await m_decided.wait();
     } else {
         const wait_subject subject{.is = wait_subject::kind::pool, .pool = m_pool.get()};
-        task<void> waiting = wait_unless_deadlocked(&actors_of(calls_of(caller))->waits(), as_task(m_decided.wait()), subject);
-        co_await std::move(waiting);
+        co_await wait_unless_deadlocked(&actors_of(calls_of(caller))->waits(), as_task(m_decided.wait()), subject);
     }
     if (m_actor != nullptr) co_return;
     const std::lock_guard lock(m_pool->m_mutex);

@@ -30,8 +30,7 @@ public:
         const std::string digest = digest_of(call.dump());
         json earlier = co_await read("outcomes/" + key);
         if (earlier.is_null()) {
-            const bool is_new = co_await create("pending/" + key, "call", call, digest);
-            if (!is_new) earlier = co_await read("pending/" + key);
+            if (!co_await create("pending/" + key, "call", call, digest)) earlier = co_await read("pending/" + key);
             if (earlier.is_null()) earlier = co_await read("outcomes/" + key);
         }
         if (earlier.is_null()) co_return true;

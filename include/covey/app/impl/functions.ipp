@@ -89,8 +89,7 @@ private:
                 throw http::status_error(too_many, "too many unfinished calls (max_pending); retry later");
         }
         const std::string identity = co_await m_runner->store().identity();
-        const bool is_new = co_await m_runner->store().add(key, &what);
-        if (is_new) m_runner->on_added();
+        if (co_await m_runner->store().add(key, &what)) m_runner->on_added();
         co_return json(identity + key);
     }
 

@@ -33,8 +33,7 @@ task<void> check_schema(storage::store store, std::uint64_t schema) {
     byte_writer out(expected);
     write_header(out, schema_magic);
     out.number(schema);
-    const bool is_new = co_await store.create(schema_key, expected.view());
-    if (is_new) co_return;
+    if (co_await store.create(schema_key, expected.view())) co_return;
     const std::optional<storage::bytes> stored = co_await store.get(schema_key);
     byte_reader in(stored ? bytes_view(*stored) : bytes_view());
     try {
@@ -58,8 +57,7 @@ byte_buffer names_blob(std::string_view names) {
 task<void> check_names(storage::store store, std::string_view names) {
     if (names.empty()) co_return;
     const byte_buffer own = names_blob(names);
-    const bool is_new = co_await store.create(names_key, own.view());
-    if (is_new) co_return;
+    if (co_await store.create(names_key, own.view())) co_return;
     const std::optional<storage::bytes> stored = co_await store.get(names_key);
     byte_reader in(stored ? bytes_view(*stored) : bytes_view());
     try {

@@ -93,8 +93,7 @@ public:
     }
     static task<void> tell(std::shared_ptr<departure_batch> self, std::shared_ptr<const group_state> group) {
         co_await schedule_after(std::chrono::milliseconds(50));  // more may follow
-        task<void> telling = tell_tree(group, self->take());
-        co_await std::move(telling);
+        co_await tell_tree(group, self->take());
     }
 
 private:

@@ -138,15 +138,13 @@ inline task<bool> read_parcel(context& about, std::uint64_t token, header_bytes 
     // The card may write after a cancelled read has ended, so the target is never the user's memory.
     const auto target = std::make_shared<buffer_pool::buffer>(group->links().buffers().take(p.header.bytes));
     try {
-        task<void> reading = by->read(std::move(where), std::span(target->data(), p.header.bytes), target);
-        co_await std::move(reading);
+        co_await by->read(std::move(where), std::span(target->data(), p.header.bytes), target);
     } catch (const error& e) {
         rdma_service::of(calls).count_fallback("read_failed", e.what());
         co_return false;
     }
     // If the sender's operation has failed meanwhile, its memory may have held anything.
-    const bool is_valid = co_await remote(on(about.caller(), {.idempotent = true}), control_fn<is_running>(), token, owner);
-    if (!is_valid) co_return false;
+    if (!co_await remote(on(about.caller(), {.idempotent = true}), control_fn<is_running>(), token, owner)) co_return false;
     rdma_service::of(calls).count_read(p.header.bytes);
     p.payload = std::move(*target);
     group->links().deliver(std::move(p));

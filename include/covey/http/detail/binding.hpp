@@ -229,8 +229,7 @@ public:
     task<response> operator()(exchange* current) const {
         std::optional<std::tuple<Args...>> decoded;
         if (count_of<bytes> == 0 && must_offload(*current, current->message.body)) {
-            task<void> decoding = offload(current, [&] { decoded.emplace(read(*current)); });
-            co_await std::move(decoding);
+            co_await offload(current, [&] { decoded.emplace(read(*current)); });
         } else {
             decoded.emplace(read(*current));
         }
@@ -271,8 +270,7 @@ private:
     template <class T>
     static task<response> to_large_response(const exchange* current, T* value) {
         response answer;
-        task<void> encoding = offload(current, [&] { answer = detail::to_response(*value); });
-        co_await std::move(encoding);
+        co_await offload(current, [&] { answer = detail::to_response(*value); });
         co_return std::move(answer);
     }
 
@@ -286,8 +284,7 @@ private:
             }
             server_event converted;
             if (detail::must_offload(*current, *item)) {
-                task<void> encoding = offload(current, [&] { converted = detail::to_event(*item); });
-                co_await std::move(encoding);
+                co_await offload(current, [&] { converted = detail::to_event(*item); });
             } else {
                 converted = detail::to_event(*item);
             }

@@ -185,8 +185,7 @@ struct carried_reads {
         } catch (const error& e) {
             throw carrier_failure("read_failed", e.what());
         }
-        const bool was_kept = co_await loan.end();
-        if (!was_kept) throw carrier_failure("expired", "the holder released the memory before the read had finished");
+        if (!co_await loan.end()) throw carrier_failure("expired", "the holder released the memory before the read had finished");
     }
 
 private:

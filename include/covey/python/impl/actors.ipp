@@ -28,15 +28,13 @@ inline task<reply> create_here(request what, companion_ptr* started, double core
     } catch (const unavailable& e) {
         co_return reply_of(status::refused, e.what());
     }
-    task<reply> creating = (*started)->call(std::move(what));
-    co_return co_await std::move(creating);
+    co_return co_await (*started)->call(std::move(what));
 }
 
 /// The same for a proxy on another host, as long as the stream is open.
 inline stream<reply> create_for_caller(request what) {
     companion_ptr started;
-    task<reply> creating = create_here(std::move(what), &started, 0);
-    reply answer = co_await std::move(creating);
+    reply answer = co_await create_here(std::move(what), &started, 0);
     co_yield std::move(answer);
     event never_set;
     co_await never_set.wait();
@@ -145,8 +143,7 @@ inline task<reply> finish_proxy_call(task<reply> calling, covey::actor<proxy> to
         if (answer.is == status::process_lost) continue;
         if (answer.type == own_error_type && !answer.version.empty())
             throw error(static_cast<errc>(std::stoi(answer.version)), what.name + ": " + answer.text);
-        const bool is_settled = co_await tries.settle(&what, &answer);
-        if (is_settled) co_return answer;
+        if (co_await tries.settle(&what, &answer)) co_return answer;
     }
 }
 

@@ -20,8 +20,7 @@ task<reply> use_companion(peer_id self, std::uint64_t gpus, program which, reque
     } catch (const unavailable& e) {
         co_return reply_of(status::refused, e.what(), self);
     }
-    task<reply> calling = chosen->call(std::move(what));
-    reply answer = co_await std::move(calling);  // a cancellation ends the process, which would otherwise stay busy
+    reply answer = co_await chosen->call(std::move(what));  // a cancellation ends the process, which would otherwise stay busy
     if (answer.is != status::process_lost) all->put_idle(which, gpus, std::move(chosen));
     answer.by = self;
     co_return answer;
@@ -64,8 +63,7 @@ task<reply> call_capable(candidates peers, std::optional<program> which, request
             if (!peers.exclude(calls, answer.by, answer.text, which.has_value())) break;
             continue;
         }
-        const bool is_settled = co_await tries.settle(&what, &answer);
-        if (is_settled) co_return answer;
+        if (co_await tries.settle(&what, &answer)) co_return answer;
     }
     throw error(errc::unknown_function, "no peer can run " + what.name + ": " + peers.reasons());
 }
@@ -87,8 +85,7 @@ task<reply> call_any_member(candidates peers, request what) {
     }
     if (others.empty()) throw error(errc::unknown_function, "cannot call " + what.name + ": the job has no C++ peer; name the program");
     peers.restrict_to(std::move(others));
-    task<reply> calling = call_capable(std::move(peers), std::nullopt, std::move(what));
-    co_return co_await std::move(calling);
+    co_return co_await call_capable(std::move(peers), std::nullopt, std::move(what));
 }
 
 }  // namespace

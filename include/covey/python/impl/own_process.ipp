@@ -13,16 +13,14 @@ task<void> own_process::start(request create, double cores) {
     } catch (const unavailable& e) {
         throw error(errc::unknown_function, std::string("this host cannot run Python: ") + e.what());
     }
-    task<reply> creating = call(std::move(create));
-    const reply answer = co_await std::move(creating);
+    const reply answer = co_await call(std::move(create));
     check(answer);
 }
 
 task<reply> own_process::call(request what) const {
     for (attempts tries(0);;) {
         reply answer = co_await m_process->call(what);
-        const bool is_settled = co_await tries.settle(&what, &answer);
-        if (is_settled) co_return answer;
+        if (co_await tries.settle(&what, &answer)) co_return answer;
     }
 }
 

@@ -84,8 +84,7 @@ struct model_of final : model {
             if constexpr (std::same_as<decltype(checking), task<void>>) {
                 co_await std::move(checking);
             } else {
-                const bool is_healthy = co_await std::move(checking);
-                if (!is_healthy) throw basic_error<>("check_health() returned false");
+                if (!co_await std::move(checking)) throw basic_error<>("check_health() returned false");
             }
         }
         co_return;

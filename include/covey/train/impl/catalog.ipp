@@ -54,8 +54,7 @@ COVEY_INLINE task<std::uint64_t> catalog::claim(writer_id owner) {
         }
         m_generation = latest + 1;
         const std::string key = generation_key(m_generation);
-        const bool is_claimed = co_await m_root.create(key, encoded.view());
-        if (!is_claimed) continue;
+        if (!co_await m_root.create(key, encoded.view())) continue;
         for (const std::string& marker : markers) {
             if (generation_of(marker) != 0) co_await m_root.remove(marker);
         }

@@ -37,8 +37,7 @@ task<bool> with_retries(const Attempt* attempt, unsigned retries) {
 }
 
 task<bool> try_slot(journal_io* io, std::string key, bytes_view record) {
-    const bool is_created = co_await io->create(key, record);
-    if (is_created) co_return true;
+    if (co_await io->create(key, record)) co_return true;
     // An earlier attempt may have succeeded without saying so.
     const std::optional<storage::bytes> stored = co_await io->get(key);
     co_return stored&& as_text(*stored) == as_text(record);
@@ -139,8 +138,7 @@ task<void> journal::flush(std::uint64_t ticket) {
     flush_plan plan;
     try {
         plan = plan_flush();
-        const bool is_writer = co_await write(&plan);
-        if (!is_writer) throw fenced("cannot commit to " + m_io->location() + ": another process has taken it over");
+        if (!co_await write(&plan)) throw fenced("cannot commit to " + m_io->location() + ": another process has taken it over");
     } catch (...) {
         const std::lock_guard lock(m_mutex);
         m_failure = std::current_exception();

@@ -170,12 +170,10 @@ private:
             }
             if (!m_last_record.empty()) {
                 // The last slot may be visible but not yet durable. Writing it again makes it so, before anything depends on it.
-                const bool is_kept = co_await write_slot(&m_io, m_history.last, m_last_record, m_options.write_retries);
-                if (!is_kept) co_return false;
+                if (!co_await write_slot(&m_io, m_history.last, m_last_record, m_options.write_retries)) co_return false;
             }
             const byte_buffer record = m_history.make_claim(writer, m_options.token);
-            const bool is_won = co_await write_slot(&m_io, m_history.last + 1, record, m_options.write_retries);
-            if (is_won) {
+            if (co_await write_slot(&m_io, m_history.last + 1, record, m_options.write_retries)) {
                 m_history.read_next(record, m_io.location());
                 co_return true;
             }
@@ -206,8 +204,7 @@ task<table> read_journal(std::shared_ptr<journal_io> io) {
     const journal_options options;
     for (int attempt = 0; attempt < open_attempts; ++attempt) {
         opener reader(*io, options);
-        const bool is_read = co_await reader.run(false);
-        if (is_read) co_return reader.take().contents;
+        if (co_await reader.run(false)) co_return reader.take().contents;
     }
     throw storage::storage_error("cannot read " + io->location() + ": it changes too fast; try again");
 }
@@ -215,8 +212,7 @@ task<table> read_journal(std::shared_ptr<journal_io> io) {
 task<std::shared_ptr<journal>> journal::open(std::shared_ptr<journal_io> io, journal_options options) {
     for (int attempt = 0; attempt < open_attempts; ++attempt) {
         opener next(*io, options);
-        const bool is_open = co_await next.run(true);
-        if (is_open) co_return std::make_shared<journal>(io, options, next.take());
+        if (co_await next.run(true)) co_return std::make_shared<journal>(io, options, next.take());
     }
     throw fenced("cannot open " + io->location() + ": other processes keep taking it over");
 }

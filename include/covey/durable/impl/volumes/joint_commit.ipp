@@ -152,8 +152,7 @@ task<std::vector<std::string>> complete_joint_commits(std::vector<volume_store*>
         if (!has_begun && joint_clock_ms() - parts[0].wanted.note.time_ms < lifetime_ms) continue;
         for (const announced_part& each : parts) {
             if (!has_begun || each.is_published) continue;
-            const bool is_published = co_await publish_part(&each);
-            if (!is_published) incomplete.push_back(each.volume->storage().location());
+            if (!co_await publish_part(&each)) incomplete.push_back(each.volume->storage().location());
         }
         for (const announced_part& each : parts) co_await each.volume->storage().remove(next.second);
     }

@@ -175,8 +175,7 @@ task<bool> volume_store::publish(const file_changes* changes, const std::functio
         encoded = whole->encode();
     };
     co_await blocking(encode);
-    const bool is_created = co_await m_store.create(numbered_key(version_prefix, m_version + 1), encoded.view());
-    if (!is_created) co_return false;
+    if (!co_await m_store.create(numbered_key(version_prefix, m_version + 1), encoded.view())) co_return false;
     ++m_version;
     m_delta_cost = whole ? 0 : m_delta_cost + cost_of_delta(encoded);
     if (whole) {
@@ -202,8 +201,7 @@ task<bool> volume_store::commit(const file_changes* changes, bool always, const 
         if (changes->empty() && !always) co_return true;
         if (!has_safe_chunks(*changes)) co_return false;
         if (inspect != nullptr) co_await blocking(*inspect);
-        const bool is_published = co_await publish(changes, edit);
-        if (is_published) co_return true;
+        if (co_await publish(changes, edit)) co_return true;
         co_await schedule_after(std::chrono::microseconds(sortable_at(random_bytes(8)) % (std::uint64_t{5000} * attempt)));
     }
     throw storage::storage_error("cannot commit to " + m_store.location() + ": too many others commit at the same time");

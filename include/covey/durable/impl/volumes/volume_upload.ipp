@@ -262,8 +262,7 @@ task<void> volume_upload::stage() {
 task<void> volume_upload::publish(const std::function<void()>* inspect) {
     constexpr int max_attempts = 20;
     for (int attempt = 1;; ++attempt) {
-        const bool is_published = co_await m_volume.commit(&m_staged, false, inspect);
-        if (is_published) co_return;
+        if (co_await m_volume.commit(&m_staged, false, inspect)) co_return;
         if (attempt == max_attempts)
             throw storage::storage_error("cannot commit to " + m_volume.storage().location() +
                                          ": it is pruned more often than an upload takes");

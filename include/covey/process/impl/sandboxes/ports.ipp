@@ -48,8 +48,7 @@ task<void> pass_on(async_file* from, async_file* to) {
     for (std::string piece;; piece.clear()) {
         co_await from->wait();
         if (from->read_now(piece) == reception::closed) break;
-        const bool is_written = co_await to->write(piece);
-        if (!is_written) break;
+        if (!co_await to->write(piece)) break;
     }
     ::shutdown(to->get(), SHUT_WR);
 }

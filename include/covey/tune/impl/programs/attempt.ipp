@@ -145,8 +145,7 @@ private:
         std::optional<process> idle = m_idle->take(m_gpus, m_what.run, m_command);
         if (!idle) co_return;
         std::string request = idle_commands::request_for(m_command);
-        const bool is_alive = co_await idle->write(std::move(request));
-        if (is_alive) m_process = std::move(idle);
+        if (co_await idle->write(std::move(request))) m_process = std::move(idle);
     }
 
     void release_command() {
