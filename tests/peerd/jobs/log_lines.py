@@ -32,7 +32,8 @@ def submitted():
     assert [json.loads(each)["line"] for each in peerd("logs", "--json", "long").splitlines()] == LINES
 
     command, text = printing(["€" * 900000])
-    result = run("submit", *command)
+    result = subprocess.run([PEERD, "submit", *command], capture_output=True, encoding="utf-8", timeout=300, check=False)
+    assert result.returncode == 1 and "has a line above 1 MiB" in result.stderr and "submit -i" in result.stderr, result.stderr
     assert "".join(result.stdout.splitlines()) + "\n" == text
     assert result.stderr.count("a line above 1 MiB was split") == result.stdout.count("\n") - 1 == 2
 

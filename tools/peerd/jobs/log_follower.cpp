@@ -226,9 +226,12 @@ void log_follower::require_whole(const job_record& job) const {
         if (from.lines.was_trimmed() || (m_options.is_exact && from.lines.gap() != nullptr)) fail(from.lines.gap());
         if (from.lines.was_dropped()) fail("a daemon could not write to its disk");
     }
-    if (m_has_binary_lines && isatty(STDOUT_FILENO) == 0)
-        throw_failure(failure_code::failed, name + " is binary, and was printed as lines, which may have changed it",
+    const bool was_split = std::ranges::any_of(m_sources, [](const auto& each) { return each.second.lines.has_split_output(); });
+    if ((was_split || m_has_binary_lines) && isatty(STDOUT_FILENO) == 0) {
+        const char* const change = was_split ? " has a line above 1 MiB, which was split" : " is binary, and was printed as lines";
+        throw_failure(failure_code::failed, name + change,
                       "write results to files, or use `peerd submit -i`, which passes the output of one process on unchanged");
+    }
     if (job.phase != job_phase::succeeded) return;
     if (has_repeated(job) && isatty(STDOUT_FILENO) == 0)
         throw_failure(failure_code::failed, name + " also has that of an earlier start, although the job has succeeded",

@@ -106,6 +106,7 @@ void log_lines::add_text(const log_piece& piece) {
     const std::size_t length = character_start(part, max_unfinished_line_bytes);
     m_ready.push_back({m_time_ms, piece.peer, piece.is_error, part.substr(0, length) + "\n"});
     m_ready.push_back({m_time_ms, 0, true, "peerd: a line above 1 MiB was split here\n"});
+    m_has_split_output = m_has_split_output || !piece.is_error;
     part.erase(0, length);
 }
 

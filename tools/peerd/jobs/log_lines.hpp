@@ -34,6 +34,8 @@ public:
     bool was_trimmed() const noexcept { return m_was_trimmed; }
     /// Returns true if a start has gone on although its daemon could not write its output.
     bool was_dropped() const noexcept { return m_was_dropped; }
+    /// Returns true if a line of standard output was too long to stay whole.
+    bool has_split_output() const noexcept { return m_has_split_output; }
     /// Returns true if the main peer's last start has no end in what was read.
     bool lacks_end() const noexcept { return (m_is_running && m_has_main) || m_ends_unwritten; }
 
@@ -49,7 +51,7 @@ private:
     std::uint64_t m_min_segment;
     bool m_is_exact;
     bool m_is_next_added = false;  // the next piece is not the program's
-    bool m_was_trimmed = false, m_was_dropped = false;
+    bool m_was_trimmed = false, m_was_dropped = false, m_has_split_output = false;
     const char* m_gap = nullptr;
     log_cursor m_position;  // after the last piece
     std::int64_t m_time_ms = 0;
