@@ -136,7 +136,9 @@ def _taking(blocks_thread: bool) -> Iterator[None]:
 
 
 class Queue(Generic[T]):
-    """A `queue.Queue` that can be passed to tasks and actors. Its items are in an actor, and are lost with that one's host.
+    """A queue that can be passed to tasks and actors. Its items are in an actor, and are lost with that one's host.
+
+    It has the methods of `queue.Queue`, except `task_done` and `join`.
 
     Args:
         maxsize: How many items it holds before `put` waits. 0 means no limit.
