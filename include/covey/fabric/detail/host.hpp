@@ -18,6 +18,13 @@
 
 namespace covey::detail {
 
+inline bool any_path_matches(const char* pattern) noexcept {
+    glob_t found{};
+    const bool matches = ::glob(pattern, GLOB_NOSORT, nullptr, &found) == 0;
+    ::globfree(&found);
+    return matches;
+}
+
 inline std::vector<std::string> matching_paths(const char* pattern) {
     glob_t found{};
     std::vector<std::string> paths;
@@ -25,8 +32,6 @@ inline std::vector<std::string> matching_paths(const char* pattern) {
     ::globfree(&found);
     return paths;
 }
-
-inline bool any_path_matches(const char* pattern) { return !matching_paths(pattern).empty(); }
 
 /// Returns the start of a file in /proc or /sys; empty if it cannot be read.
 inline std::string read_kernel_file(const std::string& path) {
