@@ -11,6 +11,7 @@
 #include <covey/call/detail/pending_join.hpp>
 #include <covey/call/detail/records.hpp>
 #include <covey/call/spawn.hpp>
+#include <covey/core/detail/at_exit.hpp>
 #include <covey/core/detail/descriptor.hpp>
 #include <covey/group/cpu_group.hpp>
 #include <covey/impl/peer_variables.hpp>
@@ -91,7 +92,8 @@ using covey::detail::pending_join;
 using covey::detail::scaling_agent;
 using covey::detail::scaling_settings;
 
-// Errors and files.
+// Errors, files and cleanup.
+using covey::detail::at_exit;
 using covey::detail::descriptor;
 using covey::detail::is_out_of_reach;
 using covey::detail::without_code;

@@ -3,7 +3,6 @@
 
 #include <python/native/pool.hpp>
 
-#include <covey/core/detail/at_exit.hpp>
 #include <covey/task/stream.hpp>
 
 namespace pycovey {
@@ -34,6 +33,6 @@ std::uint64_t new_target() noexcept;
 /// Returns the order for a later step of what `first` has made.
 order step_of(action what, const order& first);
 
-using covey::detail::at_exit;
+using extension::at_exit;
 
 }  // namespace pycovey
