@@ -126,7 +126,7 @@ def env_files():
     Path("one").write_bytes(text.replace("\n", "\r\n").encode())
     write("two", "A=2")
     expected = {f"V{i}={value}" for i, value in enumerate(forms.values())} | {"OWN=mine", "A=2", "B=3"}
-    for command in (["submit"], ["run", "-n", "1"]):
+    for command in (["submit", "-i"], ["run", "-n", "1"]):
         output = run(*command, "--env", "B=3", "--env-file", "one", "--env-file", "two", "env", "-0", OWN="mine")[0]
         assert not expected - set(output.split("\0")), command
     assert all("  A\n" in run(*command, "--env-file", "two", "true")[0] for command in CHECKS)

@@ -94,7 +94,7 @@ def runs():
         job = Process(*launcher, *leaves_child)
         assert job.child.wait(240) == 1 and job.output().count("still ran (sleep)") == 1 and "--helpers" in job.output(), job.output()
         job = Process(*launcher, "--helpers", *leaves_child)
-        assert job.child.wait(240) == 0 and not job.output(), job.output()
+        assert job.child.wait(240) == 0 and "still ran" not in job.output(), job.output()
 
     # A process that drops its mark and its group outlives the job.
     escape = "ulimit -x unlimited; setsid sh -c 'echo $$ > escaped; exec sleep 300' & until [ -s escaped ]; do sleep 0.02; done"

@@ -23,7 +23,7 @@ struct tunnel_message {
         close = 7,        ///< the last message
     };
 
-    step what{};
+    step what = step::close;
     std::uint64_t tunnel = 0;  ///< random, chosen by the origin
     std::uint64_t value = 0;
     bytes_view bytes{};

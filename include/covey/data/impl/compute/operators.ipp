@@ -107,7 +107,7 @@ private:
     batch m_output;
 };
 
-std::unique_ptr<batch_operator> transforming(auto transform, auto how) {
+std::unique_ptr<batch_operator> transforming(auto transform, const auto& how) {
     return std::make_unique<transformer>([transform, how](const batch& rows) { return transform(rows, how); });
 }
 
