@@ -277,7 +277,7 @@ inline void run_beside(named_handle& to, task<void> t) {
     if (!to.home()->run(std::move(t))) throw error(errc::shut_down, "this peer has left the mesh");
 }
 
-/// What an attempt at the caller's own peer leaves: it goes on when he does not wait any more, as it would elsewhere.
+/// The shared state of a local attempt, which keeps running after its caller stops waiting, as a remote one does.
 struct attempt_here {
     event has_ended;
     std::exception_ptr failure;
