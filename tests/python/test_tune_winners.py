@@ -136,9 +136,10 @@ def test_a_file_for_each_fold_needs_a_combination():
     assert "loss 2\n" in command("--resume", "--combine=mean", "--metrics-file=fold*.csv", "sh", "t.sh").stdout
 
 
-def test_braces_that_are_no_placeholders_get_warnings():
-    done = command("--param=x=choice:1", "echo", "loss={x}", "{opt}", "{x:.2f}", "${HOME} {trial} {1..3} {a,b} {print $1} {}")
-    assert [word for word in done.stderr.split() if "{" in word] == ["{opt}", "{x:.2f}"]
+def test_braces_that_are_no_placeholders_stay():
+    others, seen = "{opt} {x:.2f} ${HOME} {1..3} {a,b} {print $1} {}", Path("seen").absolute()
+    command("--param=x=choice:1", "sh", "-c", 'echo "$1" > "$0"; echo loss={x}', str(seen), others)
+    assert seen.read_text() == others + "\n"
 
 
 def test_an_enqueued_number_finds_the_equal_alternative():

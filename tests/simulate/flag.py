@@ -103,9 +103,7 @@ class Flag(unittest.TestCase):
         self.expect(
             1, r"simulate_traps exit --covey-simulate=seed=0,faults=none x\n", BIN / "simulate_traps", "exit", "--covey-simulate", "x"
         )
-        self.expect(
-            0, "write --covey-simulate=seeds=3(.*\n)+.*no fault has happened", BIN / "simulate_traps", "--covey-simulate", "seeds=3"
-        )
+        self.expect(0, "no fault has happened", BIN / "simulate_traps", "--covey-simulate", "seeds=3")
 
     def test_settings(self):
         self.trap(0, "lost_hosts=N", "none", settings="help")

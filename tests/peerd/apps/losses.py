@@ -195,18 +195,6 @@ def cookies():
     assert set_cookie("id=1; Path=/; Secure", at=status_of("other")["url"]) == ["id=1; Path=/other; Secure"]
 
 
-def redirections():
-    start_daemon()
-    for doubtful in ("/docs?Location=/docs/", "/a?Location=/a/"):
-        deploy("--prefix", "/docs")
-        url = status_of("web")["url"]
-        get(url + "/a?Location=/docs/a/")
-        get(url + "/docs?Location=/docs/docs/")
-        assert not warnings()
-        get(url + doubtful)
-        assert "wrong page" in warnings()
-
-
 def returned(url, location, *options):
     """Returns what the client gets for a Location, in which the app replaces {VARIABLE}."""
     head = get(url + "/?" + urllib.parse.urlencode({"Location": location}), "-ki", "-H", "Status: 302", *options)
@@ -222,11 +210,8 @@ def addresses():
         for own in ("127.0.0.1:{PORT}", "localhost:{PORT}", urllib.parse.urlsplit(url).netloc):
             for options in (["--get"], ["--http1.1", "-d", "a"], ["-d", "a" * 30000]):
                 assert returned(url, f"http://{own}/docs/?a", *options) == url + "/docs/?a"
-        for other in ("http://localhost:9/callback", "https://127.0.0.1:9/"):
+        for other in ("http://localhost:9/callback", "https://127.0.0.1:9/", "http://127.0.0.1/"):
             assert returned(url, other) == other
-        assert not warnings(name)
-        assert returned(url, "http://127.0.0.1/") == "http://127.0.0.1/"
-        assert "without the gateway's port" in warnings(name)
 
 
 def variables():
@@ -246,22 +231,10 @@ def variables():
 
 def background():
     start_daemon()
-    for options, may_stop in ((["--min", "1"], False), (["--min", "0", "--idle", "1"], True)):
-        deploy(*options)
-        assert not warnings()
-        get(status_of("web")["url"], "-H", "Status: 202")
-        assert ("202 Accepted" in warnings()) == may_stop
+    deploy("--min", "1")
+    deploy("--min", "0", "--idle", "1")
     until(lambda: peerd("app", "logs", "web"), lambda log: "ends any background work" in log)
     assert peerd("app", "logs", "web").count("ends any background work") == 1  # not for the replaced build
-
-
-def late_options():
-    start_daemon()
-    for command, option in ((["deploy", "--name", "web"], "--token-secret"), (["submit"], "--gpus")):
-        for words in ([option, "1"], [option + "=1"]):
-            assert option + " follows the program" in said(*command, "--dry-run", "/bin/true", *words)
-        assert "follows" not in said(*command, "--dry-run", "--", "/bin/true", option, "1")
-        assert "follows" not in said(*command, "--dry-run", "/bin/true", "--host", "a", "--own", "--dry-run")
 
 
 def model_pages():
@@ -322,8 +295,6 @@ def during_roll():
     deploy()
     assert "during the roll" not in deploy("--prefix", "/web", "--min", "2")
     assert "during the roll" in deploy("--dry-run", "--prefix", "/web", "--keep-prefix")
-    get(status_of("web")["url"] + "/", "-H", "Status: 202")
-    assert "replicas also move" in warnings()
     began, gate = Path("began").absolute(), Path("gate").absolute()
     with ThreadPoolExecutor() as threads:
         rolling = threads.submit(deploy, "--min", "2", script=f'touch {began}; until [ -e {gate} ]; do sleep 0.1; done; exec "$@"')
@@ -339,6 +310,6 @@ def during_roll():
 
 
 if __name__ == "__main__":
-    cases = (rollback, files, listener, cut, cookies, redirections, addresses, variables, background, late_options, model_pages,
+    cases = (rollback, files, listener, cut, cookies, addresses, variables, background, model_pages,
              health_redirect, new_secret, repeated, own_port, during_roll, exclusions, later_build, entering, crashing)
     run_case({case.__name__: case for case in cases}[sys.argv[1]])

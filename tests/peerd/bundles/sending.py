@@ -113,8 +113,7 @@ def dry_runs():
         output = run(*command, *job)[0]
         assert all(f"  {name}\n" in output for name in expected) and "private" not in output, output
     write("lines", "a\n\n \t\n")
-    output, errors = run(*CHECKS[0], "--each-line", "lines", "true")
-    assert "--each-line" in output and "line 3 of --each-line has only spaces" in errors, errors
+    assert "--each-line" in run(*CHECKS[0], "--each-line", "lines", "true")[0]
 
 
 def env_files():

@@ -198,8 +198,7 @@ def after_each():
     assert "no array other" in peerd("submit", "--array", "1", "--after-each", "other", "true", code=1)
     assert "needs --array" in peerd("submit", "--after-each", "make", "true", code=2)
     peerd("submit", "--id", "all", "--each-line", write("all", "a\nb\n"), "true")
-    for lines, differs in (("a\nb\n", False), ("b\n", True)):
-        assert ("has other lines" in run("submit", "--after-each", "all", "--each-line", write("some", lines), "true").stderr) == differs
+    peerd("submit", "--after-each", "all", "--each-line", write("some", "b\n"), "true")
 
 
 def warnings():

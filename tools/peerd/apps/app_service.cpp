@@ -4,7 +4,6 @@
 #include <peerd/common/failure.hpp>
 #include <peerd/jobs/job_service.hpp>
 #include <peerd/relay/replica_ports.hpp>
-#include <peerd/relay/response_checks.hpp>
 
 #include <covey/call/expose.hpp>
 #include <covey/call/remote.hpp>
@@ -253,11 +252,6 @@ std::vector<std::string> app_service::warnings(const std::string& name) const {
     const std::lock_guard lock(m_mutex);
     if (const auto found = m_apps.find(name); found != m_apps.end() && found->second.gateway.lacks_token())
         all.insert(missing_token_warning);
-    if (const std::optional<app_definition>& current = entry_of(name).current) {
-        const auto& [build, options] = current->versions.front();
-        const bool scales_down = options.min < options.max && (options.max > 1 || build.idle_s != 0), may_move = !current->is_plain();
-        for (const std::string& each : relaying::response_warnings(name, scales_down || may_move)) all.insert(each);
-    }
     return {all.begin(), all.end()};
 }
 
@@ -372,10 +366,6 @@ void app_service::adopt(app_catalog apps, const record_map& records, std::option
     credentials.refresh(served_versions(apps), std::move(sealed), m_secrets);
     const forwarded_addresses forwarded = m_setup.forward(functions_served_elsewhere(apps, m_records.id()));
     std::unique_lock lock(m_mutex);
-    for (const auto& [name, entry] : apps) {
-        const std::optional<app_definition>& before = entry_of(name).current;
-        if (before && entry.current && before->version_id != entry.current->version_id) relaying::forget_response_warnings(name);
-    }
     m_catalog = std::move(apps);
     m_credentials = std::move(credentials);
     if (!std::exchange(m_read_at, steady_ms())) m_setup.changed.set();

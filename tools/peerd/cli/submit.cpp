@@ -123,21 +123,6 @@ CLI::Option* add_job_count(CLI::App& command, const char* name, std::uint32_t& v
     return add_count(command, name, value, help, min, max)->capture_default_str();
 }
 
-/// Finds options that were probably meant for peerd, but follow the program.
-/// The program may have an option of the same name, so this only warns, and not about words after "--".
-void warn_of_late_options(const CLI::App& command) {
-    std::set<std::string> skipped{"--help", "--host", "--json", "--model", "--output"};  // most often the program's own
-    for (const std::string& word : command.remaining()) {
-        if (word == "--") return;
-        const std::string name = word.substr(0, word.find('='));
-        const CLI::Option* const option = name.starts_with("--") ? command.get_option_no_throw(name) : nullptr;
-        if (option == nullptr || (option->count() != 0 && option->get_items_expected_max() <= 1) || !skipped.insert(name).second) continue;
-        warn_user(name,
-                  " follows the program, so the program gets it and peerd does not; move it before the program, or put -- before the "
-                  "program if it is the program's own");
-    }
-}
-
 int run_wait(const subject_options& options) {
     observer looking(options.mesh, "peerd-wait", following_members());
     return report_job_end(client::await_job(looking, options.subject), options.mesh.json);
@@ -183,10 +168,7 @@ std::vector<std::string> program_arguments(const CLI::App& command) {
     std::vector<std::string> argv = words_of_program(command);
     if (!argv.empty() && argv[0] == "--") argv.erase(argv.begin());
     const bool has_program = !argv.empty() && !argv[0].empty();
-    if (has_program && argv[0][0] != '-') {
-        warn_of_late_options(command);
-        return argv;
-    }
+    if (has_program && argv[0][0] != '-') return argv;
     throw_misuse((has_program ? "unknown option " + argv[0] : "no program to run") +
                  "; the program and its arguments follow the options (see --help)");
 }

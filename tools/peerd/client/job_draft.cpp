@@ -21,15 +21,6 @@ namespace peerd {
 
 namespace {
 
-void warn_of_blank_task(std::string_view text) {
-    for (std::size_t number = 1; !text.empty(); ++number) {
-        const std::string_view line = text.substr(0, text.find('\n'));
-        text.remove_prefix(std::min(line.size() + 1, text.size()));
-        if (line.empty() || line == "\r" || line.find_first_not_of(" \t\r") != std::string_view::npos) continue;
-        return warn_user("line ", number, " of --each-line has only spaces, and is a task; an empty line is none");
-    }
-}
-
 /// No language reads such a text as more than one word, or a part of one.
 bool is_plain_text(std::string_view text, std::string_view also) {
     return std::ranges::all_of(text, [also](char each) {
@@ -80,7 +71,6 @@ std::string read_lines_option(const std::string& path, array_settings& array, bo
     try {
         if (in.bad() || (path != "-" && !file.is_open())) throw std::system_error(errno, std::generic_category(), "it cannot be read");
         task_lines lines = encode_task_lines(text);
-        warn_of_blank_task(text);
         are_plain = is_plain_text(text, "\r\n");
         array.tasks = lines.tasks.text();
         return std::move(lines.stored);

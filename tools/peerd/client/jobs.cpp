@@ -49,13 +49,6 @@ covey::task<std::optional<std::string>> read_direct_log(std::vector<covey::membe
     co_return text;
 }
 
-void warn_of_other_lines(observer& looking, const array_settings& array) {
-    if (!array.after_each || !array.lines) return;
-    const std::optional<job_record> awaited = find_submitted(looking, *array.after_each);
-    if (!awaited || !awaited->spec.settings.array.lines || awaited->spec.settings.array.lines == array.lines) return;
-    warn_user("job ", *array.after_each, " has other lines; each task waits for the line with its number there, whatever its text");
-}
-
 std::set<std::string> mounted_names(const job_settings& settings, bool only_writable) {
     std::set<std::string> names;
     for (const auto& [path, name] : settings.volumes) {
@@ -124,7 +117,6 @@ submission submit(observer& looking, const job_request& request) {
     const job_spec spec = completed(send_draft(looking, daemon, draft));
     const std::optional<job_record> earlier = request.resumes ? find_resumable(looking, spec.id) : std::nullopt;
     if (request.resumes && !earlier) warn_user("no earlier job ", spec.id, " is known, so --resume starts afresh, with a new journal");
-    warn_of_other_lines(looking, spec.settings.array);
     submission made;
     try {
         made = ask_daemon(looking, daemon, 30min, submit_job, spec, request.resumes);

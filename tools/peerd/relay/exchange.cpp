@@ -73,7 +73,6 @@ exchange::exchange(admission admitted, activity& owner, channel& client, const c
         m_is_repeatable = m_facts.is_idempotent || (key.reads_body() && (m_is_completion || is_post_to(head, "/embeddings")));
         m_can_retry = m_is_repeatable;
         if (!m_admitted.prefix.empty()) m_host = header_value(head, "host", ",");
-        m_repeats_prefix = !m_admitted.prefix.empty() && has_prefix(target_of(m_replay), m_admitted.prefix);
         client.consume(head.size());
     }
     // The prompt of a chunked body is not awaited, because that may be a stream.
@@ -358,7 +357,7 @@ void exchange::begin_response(std::string_view head, const message_head& respons
     } else {
         m_held += head;
     }
-    check_prefix(head);
+    confine_cookies_to_prefix();
     if (m_extras) m_extras->edit_response(m_held);
     m_held_head = m_held.size();
     m_deadline = now() + max_hold_time;
@@ -373,22 +372,17 @@ void exchange::begin_response(std::string_view head, const message_head& respons
 std::string exchange::checked_head(std::string_view response_head) const {
     const route_options& options = m_router.options();
     const auto* const hop = dynamic_cast<const hop_channel*>(m_connection.get());
-    const answered_request asked{.app = options.app,
-                                 .head = m_sent_head.empty() ? m_replay : m_sent_head,
+    const answered_request asked{.head = m_sent_head.empty() ? m_replay : m_sent_head,
                                  .kept_prefix = options.access.keeps_prefix ? std::string_view(options.access.prefix) : std::string_view(),
                                  .replica_port = hop != nullptr ? hop->replica_port() : m_ticket.replica()->local_port(),
                                  .is_tls = m_is_tls};
     return checked_response_head(response_head, asked);
 }
 
-void exchange::check_prefix(std::string_view response_head) {
+void exchange::confine_cookies_to_prefix() {
     const route_options& options = m_router.options();
     if (options.access.keeps_prefix) confine_cookies(m_held, options.access.prefix, false);
-    if (m_admitted.prefix.empty()) return;
-    confine_cookies(m_held, m_admitted.prefix, true);
-    const std::string location = header_value(response_head, "location", ",");
-    if (const std::size_t path = start_of_own_path(location, m_host); path != std::string::npos)
-        check_redirection(options.app, location.substr(path), m_admitted.prefix, m_repeats_prefix);
+    if (!m_admitted.prefix.empty()) confine_cookies(m_held, m_admitted.prefix, true);
 }
 
 void exchange::measure_tokens(std::string_view response_head) {

@@ -44,7 +44,7 @@ private:
     bool read_response_head();
     void begin_response(std::string_view head, const message_head& response);
     std::string checked_head(std::string_view response_head) const;
-    void check_prefix(std::string_view response_head);
+    void confine_cookies_to_prefix();
     void measure_tokens(std::string_view response_head);
     void deliver_response();
     bool check_end();
@@ -105,7 +105,6 @@ private:
     bool m_is_http2 = false;   // the request
     bool m_is_tls = false;
     bool m_is_stream = false;  // m_connection is one of HTTP/2
-    bool m_repeats_prefix = false;
     bool m_asks_to_close = false;
     bool m_is_connected = false;
     bool m_is_new = false;  // the replica counts the connection as one without a response

@@ -1,7 +1,6 @@
 #include <peerd/relay/relay.hpp>
 
 #include <peerd/relay/hop_server.hpp>
-#include <peerd/relay/response_checks.hpp>
 #include <peerd/relay/shared_port.hpp>
 
 namespace peerd {
@@ -20,10 +19,7 @@ struct relaying::engine {
 
 using relay_lock = relaying::reactor::lock;
 
-void remove_app_metrics(const std::string& app) {
-    relaying::forget_response_warnings(app);
-    relaying::remove_metrics_of(app);
-}
+void remove_app_metrics(const std::string& app) { relaying::remove_metrics_of(app); }
 
 void check_route_key(const std::string& key) { static_cast<void>(relaying::route_key(key)); }
 

@@ -2,27 +2,9 @@
 
 #include <peerd/relay/http_head.hpp>
 
-#include <map>
-#include <mutex>
-
 namespace peerd::relaying {
 
 namespace {
-
-struct response_findings {
-    bool has_accepted_work = false;
-    bool leaves_gateway = false;
-    bool has_prefixed_redirection = false;
-    bool may_ignore_prefix = false;
-};
-
-std::mutex findings_mutex;  // guards the next
-std::map<std::string, response_findings> findings_by_app;
-
-void note_finding(std::string_view app, bool response_findings::* finding) {
-    const std::lock_guard lock(findings_mutex);
-    findings_by_app[std::string(app)].*finding = true;
-}
 
 std::pair<std::string_view, std::string_view> name_and_port(std::string_view authority) {
     const std::size_t colon = authority.rfind(':');
@@ -49,8 +31,6 @@ std::optional<std::string> corrected_url(std::string_view url, const answered_re
         const bool is_secure = header_value(request.head, "x-forwarded-proto", ",") == "https";
         return concat({is_secure ? "https://" : "http://", host, path});
     }
-    const bool has_doubtful_port = port != own_port && (port.empty() || request.replica_port == 0);
-    if (is_own_name && is_clear && (loses_tls || has_doubtful_port)) note_finding(request.app, &response_findings::leaves_gateway);
     return std::nullopt;
 }
 
@@ -79,49 +59,11 @@ void confine_cookies(std::string& head, std::string_view prefix, bool is_strippe
     });
 }
 
-void check_redirection(std::string_view app, std::string_view target, std::string_view prefix, bool repeats_prefix) {
-    const bool is_prefixed = has_prefix(target, prefix);
-    if (is_prefixed) note_finding(app, &response_findings::has_prefixed_redirection);
-    if (!is_prefixed || (repeats_prefix && !has_prefix(target.substr(prefix.size()), prefix)))
-        note_finding(app, &response_findings::may_ignore_prefix);
-}
-
 std::string checked_response_head(std::string_view head, const answered_request& request) {
-    // A replica is kept for the calls that were spawned through these paths.
-    if (target_of(head) == "202" && !target_of(request.head).starts_with("/covey/"))
-        note_finding(request.app, &response_findings::has_accepted_work);
     std::string out(head);
     edit_fields(
         out, [&](const field_cursor& field) { return field.is_any_of({"location"}) ? corrected_url(field.value, request) : std::nullopt; });
     return out;
-}
-
-std::vector<std::string> response_warnings(const std::string& app, bool scales_down) {
-    const std::lock_guard lock(findings_mutex);
-    const auto entry = findings_by_app.find(app);
-    if (entry == findings_by_app.end()) return {};
-    std::vector<std::string> all;
-    if (scales_down && entry->second.has_accepted_work) {
-        all.emplace_back(
-            "the program has answered 202 Accepted, but a replica without requests is stopped even if it still works; "
-            "if it works in the background, make --min equal to --max, and let it finish on SIGTERM, because replicas also move");
-    }
-    if (entry->second.leaves_gateway) {
-        all.emplace_back(
-            "the program redirects to its own host name without the gateway's port or https; unless it means another server, "
-            "make its redirections relative (nginx: absolute_redirect off)");
-    }
-    if (entry->second.has_prefixed_redirection && entry->second.may_ignore_prefix) {
-        all.emplace_back(
-            "the program seems to have paths of its own that begin with its --prefix, and redirections to them lead to the wrong page; "
-            "choose another prefix, or tell the program its prefix and add --keep-prefix");
-    }
-    return all;
-}
-
-void forget_response_warnings(const std::string& app) {
-    const std::lock_guard lock(findings_mutex);
-    findings_by_app.erase(app);
 }
 
 }  // namespace peerd::relaying

@@ -1,15 +1,13 @@
-// Corrects or reports the responses of a program that does not know of its gateway. The findings are kept by app. Thread-safe.
+// Corrects the responses of a program that does not know of its gateway.
 #pragma once
 
 #include <cstdint>
 #include <string>
 #include <string_view>
-#include <vector>
 
 namespace peerd::relaying {
 
 struct answered_request {
-    std::string_view app;
     std::string_view head;           ///< as the program got it
     std::string_view kept_prefix;    ///< paths outside it may be those of other apps
     std::uint16_t replica_port = 0;  ///< 0: unknown
@@ -22,11 +20,5 @@ std::string checked_response_head(std::string_view head, const answered_request&
 /// Takes a response's head for the client, and keeps its cookies from the port's other apps. `is_stripped`: the program does not see the
 /// prefix.
 void confine_cookies(std::string& head, std::string_view prefix, bool is_stripped);
-/// Takes the path of a redirection as the program gave it. `repeats_prefix`: the path that the program saw began with the prefix too.
-void check_redirection(std::string_view app, std::string_view target, std::string_view prefix, bool repeats_prefix);
-
-/// `scales_down`: replicas without requests are stopped.
-std::vector<std::string> response_warnings(const std::string& app, bool scales_down);
-void forget_response_warnings(const std::string& app);
 
 }  // namespace peerd::relaying

@@ -42,18 +42,6 @@ std::string command_of(const covey::detail::simulated_program& program) {
     return command;
 }
 
-void warn_of_stray_settings(const covey::detail::simulated_program& program) {
-    if (!program.settings.empty() || program.flag_position == program.command.size()) return;
-    const std::string& next = program.command[program.flag_position];
-    try {
-        check_options().apply(next);
-    } catch (const error&) {
-        return;
-    }
-    if (next.find('=') != std::string::npos)
-        print(concat({"warning: ", next, " is an argument of the program. For a setting, write --covey-simulate=", next}));
-}
-
 }  // namespace
 }  // namespace covey::sim::detail
 
@@ -62,7 +50,6 @@ int covey_simulate_program(const covey::detail::simulated_program* program) {
     if (program->settings == "help") return std::fputs(sim::detail::settings_help, stdout) < 0 ? 2 : 0;
     sim::check_options options{.forks = true, .peer = program->config};
     options.apply(program->settings);
-    sim::detail::warn_of_stray_settings(*program);
     const sim::check_result result = sim::detail::check_job(program->main, options, sim::detail::command_of(*program));
     return result ? 0 : result.outcome == sim::verdict::refused ? 2 : 1;
 }

@@ -46,18 +46,6 @@ void refuse_output_in_input(const std::string& pattern, const std::vector<std::s
     }
 }
 
-/// Takes a text whose placeholders are filled. It only warns, because the braces may be meant for the command.
-void warn_of_unfilled(std::string_view text) {
-    constexpr std::string_view name_characters = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ_0123456789.-";
-    for (std::size_t open = text.find('{'); open != std::string_view::npos; open = text.find('{', open + 1)) {
-        const std::size_t close = text.find_first_of("{} \n", open + 1);
-        if (close == std::string_view::npos || text[close] != '}' || (open != 0 && text[open - 1] == '$')) continue;
-        const std::string_view inside = text.substr(open + 1, close - open - 1), name = inside.substr(0, inside.find_first_of(":!"));
-        if (name.empty() || name.front() <= '9' || name.find_first_not_of(name_characters) != std::string_view::npos) continue;
-        warn("the command gets {" + std::string(inside) + "} as it is written; a placeholder is the name of a parameter, without a format");
-    }
-}
-
 void check_program(const options& how, const program_spec& spec) {
     const std::vector<std::string>& words = spec.what.spec().arguments;
     require_of_program(!words.empty() && !words.front().empty(), "the command names no program");
@@ -85,13 +73,6 @@ void check_program(const options& how, const program_spec& spec) {
     command copy = spec.what;
     for (const std::string& name : fill_placeholders(copy, values))
         require_of_program(false, "the command does not use a parameter; put {" + name + "} into an argument or a variable");
-    for (const char* const each : {"trial", "seed", "folder", "origin"}) values[each];
-    for (auto& each : values) each.second = " ";
-    copy = spec.what;
-    fill_placeholders(copy, values);
-    for (const std::string& each : copy.spec().arguments) warn_of_unfilled(each);
-    for (const auto& each : copy.spec().variables) warn_of_unfilled(each.second.value_or(""));
-    warn_of_unfilled(copy.spec().directory);
 }
 
 /// Lets the command run in its trial's folder. Its script is the copy there, unless it lies outside the working directory.
