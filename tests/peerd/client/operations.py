@@ -22,10 +22,6 @@ def start(name="one", *options, address="127.0.0.1:0", shares_storage=True):
     return daemon
 
 
-def warnings_of(*words):
-    return subprocess.run([PEERD, *words], capture_output=True, text=True, check=True).stderr
-
-
 def break_volume(name):
     chunks = Path("storage/volumes", name, "chunks")
     shutil.rmtree(chunks, ignore_errors=True)
@@ -140,11 +136,13 @@ def losses():
     client().deploy([app])
     break_volume("site")
     assert [each["kind"] for each in client().deploy([app])[0]["losses"]] == ["failed_commit"]
-    assert "warning: app web: cannot commit the volume site" in warnings_of("app", "remove", "web")
+    removal = peerd("app", "remove", "web", code=1)
+    assert "app web: cannot commit the volume site" in removal and "app web is removed, but" in removal, removal
     client().deploy([shell(f"echo $$ > v/pid; {SERVER}", name="web", volume="other=v", commit_every=0)])
     break_volume("other")
-    without_volume = warnings_of("deploy", "--name", "web", "--unset", "volume", "--", "sh", "-c", SERVER)
-    assert without_volume.count("warning: app web: cannot commit the volume other") == 1, without_volume
+    without_volume = peerd("deploy", "--name", "web", "--unset", "volume", "--", "sh", "-c", SERVER, code=1)
+    assert without_volume.count("app web: cannot commit the volume other") == 1 and "app web is deployed, but" in without_volume, without_volume
+
 
 def outage():
     """A daemon has the only copy of a volume and the replica that writes it, and is killed."""

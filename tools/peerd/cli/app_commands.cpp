@@ -28,17 +28,20 @@ void check_app_variable(const std::string& variable) {
         throw std::runtime_error("the daemon sets " + name + " for an app; it cannot be overridden");
 }
 
+[[noreturn]] void throw_lost_writes(const std::string& outcome) {
+    throw_failure(failure_code::commit_failed, outcome + ", but its volumes may lack what the ended replicas have written",
+                  "see `peerd volume kept`");
+}
+
 int report_deployment(const app_options& options, const client::deployment& done) {
     const auto& [name, app, survey] = done.now;
-    if (options.job.mesh.json) {
-        print_json(result_json(done));
-        return worked;
-    }
+    if (options.job.mesh.json) print_json(result_json(done));
     const std::string start = "app " + name + " serves build " + std::to_string(app.versions.at(0).build.number) + " at ";
     for (const gateway_address& each : app.gateways) {
-        if (!survey.failures.contains(each.daemon))
+        if (!options.job.mesh.json && !survey.failures.contains(each.daemon))
             std::puts(printable(start + url_of(app, each) + " on " + each.machine + selectors_of(app)).c_str());
     }
+    if (!done.losses.empty()) throw_lost_writes("app " + name + " is deployed");
     return worked;
 }
 
@@ -100,7 +103,13 @@ int run_app_remove(const app_options& options) {
         if (is_meant(each.name, each.job.settings.secrets)) client::delete_schedule(looking, each.name);
     }
     if (names.empty()) names.push_back(options.name);
-    for (const std::string& each : names) print_losses("app " + each, client::delete_app(looking, each));
+    bool has_lost = false;
+    for (const std::string& each : names) {
+        const data_losses losses = client::delete_app(looking, each);
+        print_losses("app " + each, losses);
+        has_lost = has_lost || !losses.empty();
+    }
+    if (has_lost) throw_lost_writes("app " + options.name + " is removed");
     return worked;
 }
 

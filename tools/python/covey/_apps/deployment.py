@@ -439,4 +439,5 @@ def deploy(cluster: Cluster, app: str, definitions: Sequence[Definition], dry_ru
             _update_schedules(cluster, plans, old_schedules)
         finally:
             _remove_functions(cluster, gone)
+    check_losses((Route(plan.name), Loss(**each)) for plan, about in zip(plans, started, strict=True) for each in about.get("losses", ()))
     return started
