@@ -32,9 +32,10 @@ def submitted():
     assert [json.loads(each)["line"] for each in peerd("logs", "--json", "long").splitlines()] == LINES
 
     command, text = printing(["€" * 900000])
-    result = subprocess.run([PEERD, "submit", *command], capture_output=True, encoding="utf-8", timeout=300, check=False)
-    assert result.returncode == 1 and "has a line above 1 MiB" in result.stderr and "submit -i" in result.stderr, result.stderr
-    assert "".join(result.stdout.splitlines()) + "\n" == text
+    assert run("submit", *command).stdout == text
+    result = subprocess.run([PEERD, "submit", "--array", "1", *command], capture_output=True, encoding="utf-8", timeout=300, check=False)
+    assert result.returncode == 1 and "has a line above 1 MiB" in result.stderr, result.stderr
+    assert "".join(each.removeprefix("[1] ") for each in result.stdout.splitlines()) + "\n" == text
     assert result.stderr.count("a line above 1 MiB was split") == result.stdout.count("\n") - 1 == 2
 
 
@@ -44,6 +45,7 @@ def launched():
     output = run("run", "--ranks", "2", "sh", "-c", '[ "$RANK" = 0 ] || "$@"', "sh", *command).stdout
     split = ["x" * limit, "x" * limit, "x", "€" * (limit // 3), "€" * (700000 - limit // 3)]
     assert output.splitlines() == ["[1] " + each for each in LINES + split], [len(each) for each in output.splitlines()]
+    assert "a line above 2 MiB" in peerd("run", "--ranks", "2", *command, code=1)
 
 
 run_case({"submitted": submitted, "launched": launched}[sys.argv[1]])

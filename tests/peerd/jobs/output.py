@@ -31,9 +31,15 @@ def exact():
         child = start("submit", "-i", "sh", "-c", "printf partial >&2; cat", stdin=subprocess.PIPE)
         output, errors = child.communicate(data)
         assert (child.returncode, output == data, b"warning" in errors) == (0, True, False), (len(data), len(output), errors)
-    for command in (["submit", "--id", "zeros", "head", "-c", "10", "/dev/zero"], ["logs", "zeros"]):
+        Path("data").write_bytes(data)
+        name, cat = f"bytes-{len(data)}", ["cat", str(Path("data").absolute())]
+        for command in (["submit", "--id", name, *cat], ["logs", name], ["run", "--ranks", "1", *cat]):
+            child = start(*command)
+            assert (child.communicate()[0] == data, child.returncode) == (True, 0), command
+    zeros = ["head", "-c", "10", "/dev/zero"]
+    for command in (["submit", "--id", "zeros", "--array", "1-2", *zeros], ["logs", "zeros"], ["run", "--ranks", "2", *zeros]):
         child = start(*command)
-        assert b"is binary" in child.communicate()[1] and child.returncode == 1, command
+        assert b"binary" in child.communicate()[1] and child.returncode == 1, command
     peerd("wait", "zeros")
     peerd("logs", "--tail", "1", "zeros")
     assert b"use -i for input that is not typed" in start("submit", "-t", "true").communicate()[1]

@@ -24,8 +24,13 @@ std::size_t count_lines(const log_piece& piece) { return static_cast<std::size_t
 
 }  // namespace
 
+log_follower::log_follower(bool json, log_options options) : m_printer(json), m_options(std::move(options)) {
+    const bool wants_lines = json || m_options.tail || m_options.has_timestamps || m_options.reader || isatty(STDOUT_FILENO) != 0;
+    m_passes_bytes = m_options.is_exact || !wants_lines;
+}
+
 log_follower::source& log_follower::source_of(daemon_id id) {
-    const auto [found, is_new] = m_sources.try_emplace(id, source{log_lines(m_min_segment, m_options.is_exact)});
+    const auto [found, is_new] = m_sources.try_emplace(id, source{log_lines(m_min_segment, m_passes_bytes)});
     if (is_new) found->second.bytes_left = m_max_poll_bytes;
     return found->second;
 }
@@ -108,6 +113,7 @@ void log_follower::poll(observer& looking, const job_record& job, const std::vec
     const array_settings& array = job.spec.settings.array;
     m_id = job.spec.id;
     if (task_set::parse(array.tasks.value_or("")).take(1).text() == "0") m_printer.number_all();
+    m_passes_bytes = m_passes_bytes && max_peers_of(job.spec) == 1 && !is_array(job.spec) && !is_replica_id(m_id);
     m_min_segment = job.spec.settings.history.first_log_segment();
     // A job may write faster than this reads, so a poll ends after twice as much as a daemon keeps.
     m_max_poll_bytes = job.has_ended() ? SIZE_MAX : std::clamp<std::size_t>(array.total.value_or(1), 1, 128) << 24;
@@ -170,7 +176,7 @@ void log_follower::print_tail() {
 
 void log_follower::print(const log_piece& piece) {
     if (m_options.reader) return m_options.reader(piece.text);
-    const bool is_exact = m_options.is_exact && piece.peer == 0 && !piece.is_error;
+    const bool is_exact = m_passes_bytes && piece.peer == 0 && !piece.is_error;
     m_has_binary_lines = m_has_binary_lines || (!piece.is_error && !is_exact && piece.text.contains('\0'));
     if (is_exact) {
         m_printer.print_bytes(piece.text);
@@ -230,7 +236,7 @@ void log_follower::require_whole(const job_record& job) const {
     if ((was_split || m_has_binary_lines) && isatty(STDOUT_FILENO) == 0) {
         const char* const change = was_split ? " has a line above 1 MiB, which was split" : " is binary, and was printed as lines";
         throw_failure(failure_code::failed, name + change,
-                      "write results to files, or use `peerd submit -i`, which passes the output of one process on unchanged");
+                      "write results to files; only a job of one process passes its output on unchanged");
     }
     if (job.phase != job_phase::succeeded) return;
     if (has_repeated(job) && isatty(STDOUT_FILENO) == 0)

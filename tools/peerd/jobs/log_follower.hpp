@@ -14,7 +14,7 @@ namespace peerd {
 
 class log_follower {
 public:
-    log_follower(bool json, log_options options) : m_printer(json), m_options(std::move(options)) {}
+    log_follower(bool json, log_options options);
 
     bool is_given_up() const noexcept { return m_options.gives_up != nullptr && *m_options.gives_up; }
     /// Returns true if the last poll has had so much that the job may be waiting for the next.
@@ -64,6 +64,7 @@ private:
     std::map<std::string, std::string> m_earlier_daemons;  // whose output the caller has passed over
     std::deque<log_piece> m_tail;
     std::size_t m_tail_lines = 0;
+    bool m_passes_bytes = false;  // of standard output, which is then not cut into lines
     bool m_has_binary_lines = false;
     const bool m_is_partial =
         (m_options.tail && m_options.hold == 0) || m_options.reader;  // the caller has not asked for all, or sees the gaps

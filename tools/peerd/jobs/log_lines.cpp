@@ -56,6 +56,7 @@ void log_lines::add_mark(const log_piece& mark, std::uint64_t segment) {
     switch (static_cast<log_mark>(mark.peer)) {
         case log_mark::start:
             end_lines();
+            end_exact_line();
             if (m_is_running) note_gap(unwritten_cause);
             m_cut.clear();
             [[fallthrough]];
@@ -87,16 +88,17 @@ void log_lines::add_text(const log_piece& piece) {
     const stream from{piece.peer, piece.is_error};
     if (!piece.is_error && m_token != 0) m_starts.insert(m_token);
     const bool is_added = std::exchange(m_is_next_added, false);
-    if (m_is_exact && from == stream{0, false}) {
-        if (!is_added) m_ready.push_back({m_time_ms, 0, false, piece.text});
-        return;
-    }
     std::string_view text = piece.text;
     if (m_cut.contains(from)) {
         const std::size_t end = text.find('\n');
         if (end == text.npos) return;
         text.remove_prefix(end + 1);
         m_cut.erase(from);
+    }
+    if (m_is_exact && from == stream{0, false}) {
+        if (is_added || text.empty()) return;
+        m_has_open_line = !text.ends_with('\n');
+        return m_ready.push_back({m_time_ms, 0, false, std::string(text)});
     }
     std::string& part = m_parts[from];
     const std::size_t whole = text.rfind('\n') + 1;
@@ -116,8 +118,14 @@ void log_lines::end_lines() {
     }
 }
 
+/// What follows another start or a gap must not continue the last line.
+void log_lines::end_exact_line() {
+    if (std::exchange(m_has_open_line, false)) m_ready.push_back({m_time_ms, 0, false, "\n"});
+}
+
 /// Lines that the gap has cut are dropped, because a part of a line can look like a whole one.
 void log_lines::note_gap(const char* cause) {
+    end_exact_line();
     m_gap = cause;
     m_was_trimmed = m_was_trimmed || std::string_view(cause) == trimmed_cause;
     m_is_next_added = false;

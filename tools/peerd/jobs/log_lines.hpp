@@ -46,10 +46,12 @@ private:
     void add_mark(const log_piece& mark, std::uint64_t segment);
     void add_text(const log_piece& piece);
     void end_lines();
+    void end_exact_line();
     void note_gap(const char* cause);
 
     std::uint64_t m_min_segment;
     bool m_is_exact;
+    bool m_has_open_line = false;  // of the exact output
     bool m_is_next_added = false;  // the next piece is not the program's
     bool m_was_trimmed = false, m_was_dropped = false, m_has_split_output = false;
     const char* m_gap = nullptr;

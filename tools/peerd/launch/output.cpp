@@ -40,6 +40,7 @@ std::size_t character_start(std::string_view text, std::size_t at) noexcept {
 }
 
 void line_prefixer::feed(std::string_view bytes) {
+    m_has_altered = m_has_altered || bytes.find('\0') != std::string_view::npos;
     while (!bytes.empty()) {
         const std::string_view fitting = bytes.substr(0, m_max_bytes + 1 - m_partial.size());  // with the newline
         const std::size_t end = std::min(fitting.find('\n'), fitting.size());
@@ -54,6 +55,7 @@ void line_prefixer::feed(std::string_view bytes) {
             return;
         }
         const std::size_t length = end < fitting.size() ? m_partial.size() : std::max(character_start(m_partial, m_max_bytes), m_shown);
+        m_has_altered = m_has_altered || end == fitting.size();
         pass_on(std::string_view(m_partial).substr(0, length));
         m_partial.erase(0, length);
     }

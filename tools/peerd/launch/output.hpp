@@ -69,6 +69,8 @@ public:
     void finish();
     /// Passes on the start of any line, for a process that has the output to itself.
     void show_unfinished_lines() noexcept { m_shows_all = true; }
+    /// Returns true if it has split a line, or has taken zero bytes for text.
+    bool has_altered() const noexcept { return m_has_altered; }
 
 private:
     void pass_on(std::string_view line);
@@ -80,7 +82,7 @@ private:
     std::string m_partial;
     std::size_t m_shown = 0;        // bytes of it that have been passed on
     std::uint64_t m_open_line = 0;  // of the sink, which has them
-    bool m_redraws = false, m_shows_all = false;
+    bool m_redraws = false, m_shows_all = false, m_has_altered = false;
 };
 
 /// Returns true if a line has a carriage return or backspace before its last byte, which may be the start of CRLF.
