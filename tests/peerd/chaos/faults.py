@@ -142,19 +142,18 @@ class Faults:
     def back_up(self):
         self.admin.insist("backup", f"backup-{now():.0f}")
 
-    def restore(self):
-        """Returns what the restored daemon has printed. The storage has survived."""
+    def restore(self, removed):
+        """The storage has survived. `removed`: the names of people."""
         first, *others = self.cluster.hosts
         for each in self.cluster.hosts:
             each.power_off()
             each.wipe()
         shutil.copytree(max(Path().glob("backup-*"), key=os.path.getmtime), first.state)
         shutil.copytree(self.cluster.keys, first.state / "cluster")
-        first.start("--recover")
+        first.start("--recover", "--removed", ",".join(removed))
         for each in others:
             self.join_anew(each)
         self.admin.insist("confirm", "--all")
-        return first.daemons[-1].output()
 
     def restart_in_turn(self):
         """As in an upgrade to a build with the same protocol number."""

@@ -89,11 +89,8 @@ class Run:
                 host.power_off()
             for each in self.workloads:
                 each.note_restore(backup_begin, now())
-            said = self.faults.restore()
+            self.faults.restore([each.name for each, _ in self.removed])
         time.sleep(3)
-        for each, _ in self.removed:
-            if each.name in said:
-                self.cluster.admin.insist("remove", each.name)
         self.for_each_person(Workload.release)
 
     def play(self):

@@ -71,7 +71,7 @@ def restored_schedule():
     with contextlib.closing(sqlite3.connect("one/state.db")) as records, records:
         [(value,)] = records.execute("SELECT value FROM records WHERE key = ?", [b"schedule/pay"])
         records.execute("UPDATE records SET value = ? WHERE key = ?", [re.sub(rb'"handled":\d+', b'"handled":1', value), b"schedule/pay"])
-    said = cluster.start("one", "up", "--recover").output()
+    said = cluster.start("one", "up", "--recover", "--removed", "none").output()
     admin("submit", "sleep", "1")  # the schedule has been looked at meanwhile
     [held] = admin.json("ps", "--all", "pay-*")
     assert held["state"] == "suspended" and held["job"] in said and not Path("runs").exists(), said
@@ -96,8 +96,10 @@ def restore():
     assert "`cluster` folder" in admin("up", "--state-dir", "one", "--bind", "127.0.0.1:0", "--recover", code=1)
     shutil.copytree("lost/cluster", "one/cluster")
     Path("go").touch()
-    said = cluster.start("one", "up", "--recover").output()
-    assert "held until `peerd rerun ID`: last, later, sweep\n" in said and "for any that were: admin, bob, one\n" in said
+    assert "They have: admin, bob, one; add --removed" in admin("up", "--state-dir", "one", "--recover", code=1)
+    assert "names this machine" in admin("up", "--state-dir", "one", "--recover", "--removed", "bob,one", code=1)
+    said = cluster.start("one", "up", "--recover", "--removed", "none").output()
+    assert "held until `peerd rerun ID`: last, later, sweep\n" in said
     assert [(each["job"], each["state"]) for each in admin.json("ps", "--all")] == [(each, "suspended") for each in ("last", "later", "sweep")]
     admin("rerun", "-d", "later")
     until(lambda: admin.job("later")["reason"], lambda reason: "only `peerd rerun` releases it" in reason)
@@ -111,22 +113,24 @@ def restored_people():
     """The backup knows nothing of those who came later, and so nothing of their removal."""
     cluster = start_cluster()
     admin = cluster.admin
-    bob, gone = cluster.add("bob"), cluster.add("gone")
+    bob, gone, late = cluster.add("bob"), cluster.add("gone"), cluster.add("late")
+    for each in (bob, late):
+        each("schedule", "add", "--name", "own", "--cron", "0 0 29 2 *", "true")
     admin("remove", "gone")
     admin("backup", "saved")
     [used] = admin.invite("carol")
     carol, dave = Person("carol"), cluster.add("dave", "--admin")
     carol("login", used)
-    for name in ("carol", "dave"):
+    for name in ("carol", "dave", "late"):
         admin("remove", name)
     cluster.daemons["one"].stop()
     Path("one").rename("lost")
     Path("saved").rename("one")
     shutil.copytree("lost/cluster", "one/cluster")
-    for options in (["--recover"], []):
+    for options in (["--recover", "--removed", "late"], []):
         daemon = cluster.start("one", "up", *options)
         assert not options or "need a new invitation" in daemon.output()
-        assert "was removed" in gone("ps", code=1)
+        assert all("was removed" in each("ps", code=1) for each in (gone, late))
         for each in (carol, dave):
             assert f"has no account for {each.name}" in each("ps", code=1)
         until(lambda: bob.attempt("secret", "list").returncode == 0)
@@ -138,7 +142,8 @@ def restored_people():
     again("secret", "list")
     assert "was removed" in carol("ps", code=1)
     assert [each["name"] for each in admin.json("accounts") if not each["removed"]] == ["admin", "bob", "carol", "one"]
-    assert [each["name"] for each in admin.json("accounts") if each["removed"]] == ["gone"]
+    assert [each["name"] for each in admin.json("accounts") if each["removed"]] == ["gone", "late"]
+    assert [each["name"] for each in admin.json("schedule", "list")] == ["bob~own"]
 
 
 def other_storage():
@@ -176,7 +181,10 @@ def absent_daemons():
     until(lambda: admin.attempt("state").stderr, lambda text: "no majority, because only 1 of 3 voters answer" in text)
     [survivor] = [name for name, each in cluster.daemons.items() if each.child.poll() is None]
     cluster.daemons[survivor].kill()
-    assert "for any that were: admin, one, three, two\n" in cluster.start(survivor, "up", "--recover").output()
+    assert "They have: admin, one, three, two;" in admin("up", "--state-dir", survivor, "--recover", code=1)
+    lost = sorted(cluster.daemons.keys() - {survivor})
+    address = cluster.start(survivor, "up", "--recover", "--removed", ",".join(lost)).address
+    assert [each["name"] for each in admin.json("accounts", "--address", address) if each["removed"]] == lost
 
 
 def reports():

@@ -244,7 +244,7 @@ command_line::command<setup_options> add_daemon_command(command_line& line, cons
     CLI::App& command = added.syntax;
     add_up_options(command, added.options.up);
     left_out.insert(left_out.end(), {"--join", "--key-file", "--certificate", "--private-key", "--authority", "--secrets-key",
-                                     "--trust-daemon", "--deploy", "--create-store", "--recover"});
+                                     "--trust-daemon", "--deploy", "--create-store", "--removed", "--recover"});
     for (const std::string& each : left_out) command.remove_option(command.get_option(each));
     CLI::Option* const directory = command.get_option("--state-dir");
     for (CLI::Option* const each : command.get_options()) each->remove_needs(directory);

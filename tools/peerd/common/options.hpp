@@ -39,9 +39,10 @@ struct state_options {
     std::vector<std::string> trusted;  ///< certificate names of the other daemons; "*": all peers
     unsigned cpus = 0;                 ///< for submitted jobs; 0: all
     unsigned lease_s = 15;
-    unsigned replace_after_s = 60;  ///< a voter that is silent for so long is replaced
-    bool creates_store = false;     ///< although it has --join
-    bool recovers = false;          ///< continue as the only voter
+    unsigned replace_after_s = 60;     ///< a voter that is silent for so long is replaced
+    bool creates_store = false;        ///< although it has --join
+    bool recovers = false;             ///< continue as the only voter
+    std::vector<std::string> removed;  ///< with `recovers`: the accounts that its records may still admit, or "none"
 };
 
 }  // namespace peerd

@@ -493,7 +493,7 @@ int run_up(const up_options& options) {
     const bool has_state = !options.state.directory.empty();
     if (has_state) make_state_directory(options.state.directory);
     if (has_state && !options.state.recovers) print_upgrade_notes(options.state.directory);
-    if (options.state.recovers) prepare_restore(options.state.directory, !config.key_file.empty(), !config.certificate_files().empty());
+    if (options.state.recovers) prepare_restore(options.state, !config.key_file.empty(), config.certificate_files());
     const std::unique_ptr<job_host> host = make_job_host(deploy_options_of(options), config);
     if (host) create_gpu_device_files();
     if (host && covey::detail::has_rdma_card()) covey::detail::raise_locked_memory_limit();  // for NCCL in jobs

@@ -7,6 +7,7 @@
 #include <peerd/common/text.hpp>
 #include <peerd/jobs/cost.hpp>
 #include <peerd/jobs/job_arrays.hpp>
+#include <peerd/jobs/job_files.hpp>
 #include <peerd/jobs/job_scheduler.hpp>
 #include <peerd/jobs/job_service.hpp>
 #include <peerd/jobs/restored_access.hpp>
@@ -31,8 +32,8 @@ record_map records_below(const record_map& records, std::string_view prefix) {
     return found;
 }
 
-void warn_of_restored(const char* what, const std::vector<std::string>& names, std::size_t max_named = 100) {
-    if (!names.empty()) std::fprintf(stderr, "peerd: warning: %s: %s\n", what, list_of_names(names, max_named).c_str());
+void warn_of_restored(const char* what, const std::vector<std::string>& names) {
+    if (!names.empty()) std::fprintf(stderr, "peerd: warning: %s: %s\n", what, list_of_names(names, 100).c_str());
 }
 
 bool has_access(const record& of_account) try { return !decode_account(of_account.value).is_removed(); } catch (const std::runtime_error&) {
@@ -45,6 +46,33 @@ std::vector<std::string> names_with_access(const record_map& records) {
         if (has_access(stored)) names.push_back(key.substr(std::string_view(accounts_prefix).size()));
     }
     return names;
+}
+
+/// Only the administrator knows of removals that the records lack. Applies those to `records` too, with their schedules and apps.
+std::vector<record_change> repeat_removals(const std::vector<std::string>& names, const std::string& own, std::uint64_t version,
+                                           record_map& records) {
+    if (names.empty())
+        throw_failure(
+            failure_code::bad_argument,
+            "these records may admit accounts that were removed later. They have: " + list_of_names(names_with_access(records), SIZE_MAX),
+            "add --removed NAME,... with all that were, or --removed none");
+    std::vector<record_change> changes;
+    if (names == std::vector<std::string>{"none"}) return changes;
+    for (const std::string& name : names) {
+        if (name == own || !covey::net::parse_certified_name("covey:peer/" + name))
+            throw_failure(failure_code::bad_argument, "--removed " + printable(name) + " names this machine, or no account");
+        const std::string key = accounts_prefix + name;
+        account removed = records.contains(key) && has_access(records[key]) ? decode_account(records[key].value) : account();
+        records[key] = {version, encode_account({removed.role, {}, removed.added_ms, wall_clock_ms()})};
+        changes.push_back({key, version, records[key].value});
+        for (const std::string_view kind : {schedules_prefix, apps_prefix, rollouts_prefix}) {
+            for (const auto& each : records_below(records, std::string(kind) + with_owner(name, ""))) {
+                changes.insert(changes.end(), {{each.first, 0, {}}, {pinned_files_prefix + each.first, 0, {}}});
+                records.erase(each.first);
+            }
+        }
+    }
+    return changes;
 }
 
 /// Returns their ids. The tasks of running batches wait again.
@@ -107,22 +135,26 @@ void suspend_due_firings(const record_map& records, std::vector<record_change>& 
 
 }  // namespace
 
-void prepare_restore(const std::string& directory, bool has_key, bool has_certificates) {
+void prepare_restore(const state_options& options, bool has_key, const covey::net::certificate_files& certificates) {
+    const std::string& directory = options.directory;
     if (!std::filesystem::exists(directory + "/state.db")) return;
     record_database database(directory + "/state.db", 0);
     const replica_header header = database.load_header();
-    if (header.last.index == 0) return;
-    if (!header.voters.empty()) {
-        if (header.voters.size() == 1) return;
-        return warn_of_restored("these have access even if the other voters have removed them; repeat `peerd remove` for any that were",
-                                names_with_access(database.load_records()), SIZE_MAX);
-    }
-    if (!has_key && !has_certificates)
+    if (header.last.index == 0 || (header.voters.size() == 1 && options.removed.empty())) return;
+    const bool is_backup = header.voters.empty();
+    if (is_backup && !has_key && certificates.empty())
         throw_failure(failure_code::failed, "a backup has no keys",
                       "for a cluster of `peerd init`, copy the first machine's `cluster` folder into " + directory +
                           ", and otherwise give the cluster's --key-file or certificates");
-    const record_map records = database.load_records();
+    record_map records = database.load_records();
     std::vector<record_change> changes;
+    if (!certificates.empty())
+        changes = repeat_removals(options.removed, covey::net::certificate::load(certificates)->name().name, header.last.index, records);
+    const auto save = [&](const record_map& accounts) {
+        if (!accounts.empty()) save_known_accounts(directory, accounts);
+        if (!database.save(header, changes, false)) throw std::runtime_error("cannot write to " + directory + ": " + database.last_error());
+    };
+    if (!is_backup) return save(records_below(records, accounts_prefix));
     std::vector<std::string> jobs = suspend_restored_jobs(records_below(records, active_jobs_prefix), changes);
     suspend_due_firings(records, changes, jobs);
     bool has_suspended = false;
@@ -142,8 +174,7 @@ void prepare_restore(const std::string& directory, bool has_key, bool has_certif
         accounts[key] = {header.last.index, encode_account({{}, {}, 0, wall_clock_ms()})};
         changes.push_back({key, accounts[key].version, accounts[key].value});
     }
-    if (!accounts.empty()) save_known_accounts(directory, accounts);
-    if (!database.save(header, changes, false)) throw std::runtime_error("cannot write to " + directory + ": " + database.last_error());
+    save(accounts);
 
     std::vector<std::string> started;
     for (const auto& [key, stored] : records) {
@@ -155,12 +186,7 @@ void prepare_restore(const std::string& directory, bool has_key, bool has_certif
     if (has_suspended)
         std::fputs("peerd: secrets, shares and retentions may have changed since the backup, and are suspended; see `peerd confirm`\n",
                    stderr);
-    warn_of_restored("these have access again even if they were removed since the backup; repeat `peerd remove` for any that were",
-                     names_with_access(records), SIZE_MAX);
-    const char* const others = invites_everybody
-                                   ? "people who were invited since the backup need a new invitation"
-                                   : "certificates without an account are accepted; repeat any `peerd remove --force` since the backup";
-    if (invites_everybody || has_certificates) std::fprintf(stderr, "peerd: warning: %s\n", others);
+    if (invites_everybody) std::fputs("peerd: people who were invited since the backup need a new invitation\n", stderr);
     warn_of_restored("these are active again even if they were removed since the backup", started);
 }
 
