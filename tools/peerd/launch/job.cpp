@@ -14,7 +14,6 @@
 #include <chrono>
 #include <csignal>
 #include <cstdint>
-#include <cstdio>
 #include <map>
 #include <optional>
 #include <random>
@@ -74,7 +73,8 @@ public:
             wait_for_events();
         }
         const bool is_damaged = *m_control.result() == 0 && has_ranks() && isatty(STDOUT_FILENO) == 0 && output_of(0).out.has_altered();
-        if (is_damaged) m_err.append("peerd: rank 0 has printed binary data or a line above 2 MiB, which was cut into lines; write it to a file\n");
+        if (is_damaged)
+            m_err.append("peerd: rank 0 has printed binary data or a line above 2 MiB, which was cut into lines; write it to a file\n");
         m_out.flush(1000);
         m_err.flush(1000);
         return is_damaged ? 1 : *m_control.result();
@@ -215,7 +215,7 @@ private:
     void take(const happening& event, bool is_local) {
         using what = happening::what;
         if (is_local) m_monitor->record(event);
-        if (event.kind == what::output && has_ranks() && m_options.peers == 1 && m_others == nullptr) return m_out.continue_line(event.text);
+        if (event.kind == what::output && m_options.ranks == "1") return m_out.continue_line(event.text);
         if (event.kind == what::output) return output_of(event.peer).out.feed(event.text);
         if (event.kind == what::error_output) return output_of(event.peer).err.feed(event.text);
         if (event.kind == what::crashed || event.kind == what::ended) {
