@@ -2,7 +2,6 @@
 
 #include <covey/util/hex.hpp>
 
-#include <algorithm>
 #include <cerrno>
 #include <cstdio>
 #include <system_error>

@@ -60,8 +60,7 @@ std::optional<checkpoint_listing> list_in(const fs::path& folder, double result)
 // NOLINTNEXTLINE(cppcoreguidelines-avoid-reference-coroutine-parameters): a context outlives its call
 task<std::optional<checkpoint_listing>> list_best(covey::context& call, std::string folder, double result) {
     require_member(call);
-    const auto list = [&] { return list_in(folder, result); };
-    co_return co_await covey::blocking(list);
+    co_return co_await covey::blocking([&] { return list_in(folder, result); });
 }
 
 // NOLINTNEXTLINE(cppcoreguidelines-avoid-reference-coroutine-parameters): a context outlives its call
@@ -102,16 +101,14 @@ void remove_copy(const std::string& folder) {
 }
 
 task<void> copy_checkpoint(covey::peer_id host, const checkpoint_listing* found, std::string source, fs::path target) {
-    const auto clear = [&source] { remove_copy(source); };
-    co_await covey::blocking(clear);
+    co_await covey::blocking([&source] { remove_copy(source); });
     for (const std::string& each : found->files) {
         const fs::path name(each);
         if (name.is_absolute() || std::find(name.begin(), name.end(), "..") != name.end())
             throw std::runtime_error("the checkpoint is not within its trial's folder");
         co_await copy_file_from(host, (source / name).string(), target / name);
     }
-    const auto record = [&] { covey::tune::detail::write_saved_model(target, found->model); };
-    co_await covey::blocking(record);
+    co_await covey::blocking([&] { covey::tune::detail::write_saved_model(target, found->model); });
 }
 
 /// As `find_best`, but first copies the checkpoint here if only another host has it.

@@ -120,8 +120,7 @@ covey::task<std::string> end_work_of(job_service& service, std::string user, std
     std::size_t schedule_count = 0, job_count = 0;
     record_map found = co_await records.list(schedules);
     for (const auto& each : found) {
-        const std::string name = each.first.substr(schedules_prefix.size());
-        co_await erase_schedule(records, name);
+        co_await erase_schedule(records, each.first.substr(schedules_prefix.size()));
         ++schedule_count;
     }
     record_request request;
@@ -202,13 +201,11 @@ covey::task<void> account_service::refresh(bool is_forced) {
     if (!is_forced && steady_ms() < m_next_read) co_return;
     const std::string prefix = accounts_prefix;
     const record_map records = co_await m_records.list(prefix);
-    const auto use = [&] { apply(records); };
-    co_await covey::blocking(use);
+    co_await covey::blocking([&] { apply(records); });
     std::erase_if(m_founders, [&](const auto& each) { return records.contains(prefix + each.first); });
     for (const auto& each : m_founders) {
         const std::string key = prefix + each.first;
-        const std::optional<std::string> value = encode_account({each.second, {}, wall_clock_ms()});
-        co_await m_records.put(key, 0, value);
+        co_await m_records.put(key, 0, encode_account({each.second, {}, wall_clock_ms()}));
     }
     if (m_founders.empty()) m_next_read = steady_ms() + 10s;
 }
@@ -230,8 +227,7 @@ covey::task<std::vector<std::string>> refresh_all_accounts(record_store& records
 }
 
 covey::task<account_table> list_accounts(covey::context& ctx) {
-    const std::string prefix = accounts_prefix;
-    const record_map records = co_await for_deployer<record_store>(ctx).list(prefix);
+    const record_map records = co_await for_deployer<record_store>(ctx).list(accounts_prefix);
     account_table all = decode_accounts(records);
     all.erase(unknown_people);
     co_return all;
@@ -284,8 +280,7 @@ covey::task<std::vector<std::string>> remove_account(covey::context& ctx, std::s
         lines.emplace_back("it has known the cluster's key and its secrets; if it is not trusted, replace those");
         lines.emplace_back("in that case also remove the users and invite them again, because it could read their jobs' certificates");
     } else if (removed.role != "deploy") {
-        std::string ended = co_await end_work_of(service, name, who.name);
-        lines.push_back(std::move(ended));
+        lines.push_back(co_await end_work_of(service, name, who.name));
     }
     co_return lines;
 }

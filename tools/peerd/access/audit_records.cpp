@@ -36,8 +36,7 @@ covey::task<void> replicate_audit(audit_log& log, record_store& records) {
 }
 
 covey::task<std::string> read_replicated_audit(record_store& records) {
-    const std::string prefix = audit_prefix;
-    const record_map all = co_await records.list(prefix);
+    const record_map all = co_await records.list(audit_prefix);
     std::string lines;
     for (const auto& each : all) lines += each.second.value;
     co_return lines;

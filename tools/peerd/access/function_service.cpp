@@ -144,8 +144,7 @@ covey::task<nlohmann::json> function_service::read_and_run(int client) {
     if (verb == "commit") co_return co_await order_volumes(replica, volume_action::commit);
     if (verb == "reload") co_return co_await order_volumes(replica, volume_action::update);
     if (verb == "storage") {
-        const std::string obstacle = co_await m_calls.find_unshared_storage();
-        co_return nlohmann::json(obstacle);
+        co_return nlohmann::json(co_await m_calls.find_unshared_storage());
     }
     if (verb == "value") {
         const std::string_view app = app_of_replica(replica);

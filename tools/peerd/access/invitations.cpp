@@ -192,8 +192,7 @@ covey::task<std::string> make_invitation(covey::context& ctx, invited what, std:
     co_await state_service<account_service>().refresh(true);
     if (what != invited::machine) {
         const std::string key = accounts_prefix + person;
-        const record stored = co_await records.get(key);
-        check_new_holder(stored, person, what);
+        check_new_holder(co_await records.get(key), person, what);
     }
     audit(who, "invite", person, role_for(what));
     co_return text;

@@ -180,8 +180,7 @@ covey::task<credentials> issue_job_login(covey::context& ctx, std::string job) {
         if (attempt == max_attempts)
             throw_failure(failure_code::timed_out, "the record store did not confirm the certificate", "try again");
         add_job_certificate(holder, certificate_hash(made.certificate));
-        const std::string value = encode_account(holder);
-        if (!co_await jobs.records().put(key, stored.version, value)) continue;
+        if (!co_await jobs.records().put(key, stored.version, encode_account(holder))) continue;
         co_await refresh_all_accounts(jobs.records());
         break;
     }

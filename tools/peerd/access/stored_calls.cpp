@@ -27,8 +27,7 @@ covey::task<bool> await_replica(std::string gateway, std::string app, std::strin
     const descriptor link = co_await connect_to(covey::endpoint::parse(gateway));
     if (!link) co_return false;
     co_await write_whole(link.get(), head);
-    const std::string answer = co_await read_next(link.get());
-    co_return answer.starts_with("HTTP/1.1 200");
+    co_return (co_await read_next(link.get())).starts_with("HTTP/1.1 200");
 }
 
 /// A job has written the value, and `dump` needs stack for each level.
@@ -74,25 +73,21 @@ covey::task<nlohmann::json> stored_calls::use(std::string app, const function_re
     if (!m_storage.exists()) co_return nlohmann::json();
     const std::string user = owner_in(app);
     std::shared_ptr<covey::storage::backend> top;
-    const std::function<void()> open_top = [&] { top = user.empty() ? m_storage.backend() : open_user_folder(m_storage, user, max_bytes); };
-    co_await covey::blocking(open_top);
+    co_await covey::blocking([&] { top = user.empty() ? m_storage.backend() : open_user_folder(m_storage, user, max_bytes); });
     if (top == nullptr) co_return nlohmann::json();
     const covey::storage::store own = covey::storage::store(top).sub("apps/" + without_owner(app)), blobs = own.sub("calls");
     const std::string verb = request->at("verb");
     if (verb == "spawn" || verb == "spawn_if_waking") co_return co_await spawn(app, blobs, request);
     if (verb == "done" || verb == "result" || verb == "cancel") {
-        const std::string handle = request->at("handle");
-        co_return co_await use_handle(blobs, verb, handle);
+        co_return co_await use_handle(blobs, verb, request->at("handle"));
     }
     if (verb == "pending") {
         spawned::call_store calls(blobs);
-        const std::vector<std::string> keys = co_await calls.pending_keys();
-        co_return nlohmann::json(keys.size());
+        co_return nlohmann::json((co_await calls.pending_keys()).size());
     }
     if (verb == "end_run") {
         const covey::storage::store state = own.sub("run");
-        const std::vector<std::string> keys = co_await state.list();
-        for (const std::string& each : keys) co_await state.remove(each);
+        for (const std::string& each : co_await state.list()) co_await state.remove(each);
     }
     co_return nlohmann::json();
 }

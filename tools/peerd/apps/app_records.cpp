@@ -74,8 +74,7 @@ covey::task<bool> write_app(record_store& records, std::string name, const app_e
         }
     }
     if (!hashes.empty()) request.writes[2].value = pin_list({hashes.begin(), hashes.end()});
-    const record_result result = co_await records.execute(request);
-    co_return result.status == record_status::done;
+    co_return (co_await records.execute(request)).status == record_status::done;
 }
 
 covey::task<bool> erase_app(record_store& records, const std::string& name) {

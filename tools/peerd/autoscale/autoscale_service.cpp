@@ -111,8 +111,7 @@ covey::task<void> report_host_activity(covey::context& ctx, host_activity activi
 }
 
 covey::task<record> read_autoscale_record(covey::context& ctx) {
-    const std::string key = autoscale_key;
-    co_return co_await service_for_autoscaler(ctx).records().get(key);
+    co_return co_await service_for_autoscaler(ctx).records().get(autoscale_key);
 }
 
 covey::task<std::uint64_t> write_autoscale_record(covey::context& ctx, std::uint64_t expected_version, std::string value) {

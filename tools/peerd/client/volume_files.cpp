@@ -9,7 +9,6 @@
 #include <covey/durable/detail/volume_rules.hpp>
 #include <covey/durable/error.hpp>
 
-#include <condition_variable>
 #include <cstdio>
 #include <ctime>
 #include <filesystem>

@@ -198,8 +198,7 @@ covey::task<submission> job_service::submit(job_spec spec, bool resume) {
         record_request request;
         request.writes.push_back({active_jobs_prefix + spec.id, 0, encode_job(made.job)});
         request.writes.push_back({ended_jobs_prefix + spec.id, found.version, std::nullopt});
-        const record_result result = co_await records().execute(std::move(request));
-        if (result.status != record_status::done) continue;
+        if ((co_await records().execute(std::move(request))).status != record_status::done) continue;
         m_on_change();
         made.is_new = true;
         co_return made;
@@ -216,8 +215,7 @@ covey::task<std::vector<job_record>> job_service::list(bool with_ended) {
     record_request request;
     request.prefixes.emplace_back(active_jobs_prefix);
     if (with_ended) request.prefixes.emplace_back(ended_jobs_prefix);
-    const record_result result = co_await records().execute(std::move(request));
-    co_return decode_jobs(result.records);
+    co_return decode_jobs((co_await records().execute(std::move(request))).records);
 }
 
 covey::task<std::optional<job_record>> job_service::stop(std::string id, std::string by) {
@@ -377,8 +375,7 @@ covey::task<void> set_quota(covey::context& ctx, std::string owner, quota limits
 
 covey::task<quota_table> list_quotas(covey::context& ctx) {
     const caller who = require_submitter(ctx);
-    const record_map records = co_await state_service<record_store>().list(quotas_prefix);
-    quota_table quotas = decode_quotas(records);
+    quota_table quotas = decode_quotas(co_await state_service<record_store>().list(quotas_prefix));
     const std::string applied = quotas.contains(who.name) ? who.name : all_users;
     if (who.is_user) std::erase_if(quotas, [&applied](const auto& each) { return each.first != applied; });
     co_return quotas;

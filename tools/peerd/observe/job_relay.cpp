@@ -164,8 +164,7 @@ covey::task<std::vector<failed_call>> failed_calls_of_job(covey::context& ctx, s
     const caller who = caller_of(ctx);
     job = who.own(job);
     if (!who.is_user && !relay_here().offers().may_deploy(ctx)) co_return std::vector<failed_call>();
-    const auto read = [](mesh_reader& reader) { return reader.failed_calls(); };
-    co_return co_await inspect(std::move(job), read);
+    co_return co_await inspect(std::move(job), [](mesh_reader& reader) { return reader.failed_calls(); });
 }
 
 }  // namespace peerd

@@ -68,8 +68,7 @@ job_resources tell_capacity(covey::context&) {
 }
 
 covey::task<reservations> tell_reservations(covey::context&) {
-    const std::vector<job_record> jobs = co_await state_service<job_service>().list(false);
-    co_return reservations_of(jobs);
+    co_return reservations_of(co_await state_service<job_service>().list(false));
 }
 
 covey::metrics::snapshot tell_app_metrics(covey::context& ctx) {

@@ -459,8 +459,7 @@ covey::task<record_map> record_store::list(std::string prefix) {
 covey::task<bool> record_store::put(std::string key, std::uint64_t expected_version, std::optional<std::string> value) {
     record_request request;
     request.writes.push_back({std::move(key), expected_version, std::move(value)});
-    const record_result result = co_await execute(std::move(request));
-    co_return result.status == record_status::done;
+    co_return (co_await execute(std::move(request))).status == record_status::done;
 }
 
 store_status tell_store(covey::context&) { return record_store::of_peer().status(); }

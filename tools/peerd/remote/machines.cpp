@@ -19,7 +19,6 @@
 #include <exception>
 #include <filesystem>
 #include <stdexcept>
-#include <system_error>
 #include <utility>
 
 #include <sys/eventfd.h>

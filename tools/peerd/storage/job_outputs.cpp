@@ -183,8 +183,7 @@ covey::task<std::string> job_volumes::outputs::finish() {
 }
 
 covey::task<std::string> job_volumes::outputs::keep_files() {
-    const std::function<void()> find = [this] { find_files(); };
-    co_await covey::blocking(find);
+    co_await covey::blocking([this] { find_files(); });
     const std::string name = output_volume_of(m_spec.id);
     const bool has_files = std::ranges::any_of(m_written.value().tasks(), [](const auto& each) { return !each.second.files.empty(); });
     const bool may_replace =

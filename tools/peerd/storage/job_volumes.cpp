@@ -153,8 +153,7 @@ covey::task<void> job_volumes::share::place_all(const job_spec& spec, std::map<s
     for (std::optional<mounted_volume>& each : m_read_only) {
         request.fetched.emplace_back(&each.value(), folders.at(all.emplace_back(each.value().how()).path));
     }
-    const std::function<void()> find_path = [&] { request.stable_path = find_stable_path(*m_workspace, all); };
-    if (!is_batch_id(spec.id)) co_await covey::blocking(find_path);
+    if (!is_batch_id(spec.id)) co_await covey::blocking([&] { request.stable_path = find_stable_path(*m_workspace, all); });
     for (folder_writer::mount& each : m_writer->mounts) {
         const std::string& folder = folders.at(each.how.path);
         if (!each.is_joined) {
@@ -169,8 +168,7 @@ covey::task<void> job_volumes::share::place_all(const job_spec& spec, std::map<s
     }
     m_placed = std::make_shared<const placed_volumes>(co_await place_volumes(&request, m_workspace.get(), &m_owner.m_cache));
     m_workspace->show_at(m_placed->plan.second_path);
-    const std::function<void()> record = [this] { keep_records(); };
-    co_await covey::blocking(record);
+    co_await covey::blocking([this] { keep_records(); });
     m_owner.m_folders.open(m_writer, m_workspace, m_placed);
 }
 
@@ -477,8 +475,7 @@ covey::task<void> job_volumes::trim_cache() {
 }
 
 covey::task<void> job_volumes::close() {
-    const auto all = results();
-    for (const auto& each : all) co_await each->is_done.wait();
+    for (const auto& each : results()) co_await each->is_done.wait();
 }
 
 }  // namespace peerd

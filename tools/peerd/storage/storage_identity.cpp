@@ -49,16 +49,14 @@ covey::task<std::string> find_storage_fault(bool records_it) {
     const std::string key = storage_ids_prefix + covey::util::to_hex(covey::fnv1a(storage.given()));
     std::string recorded = storage.recorded_id(), own;
     if (recorded.empty() && (records_it || records.status().leader)) {
-        const record stored = co_await records.get(key);
-        recorded = stored.value;
+        recorded = (co_await records.get(key)).value;
     }
     if (recorded.empty() && !records_it) co_return std::string();
     co_await covey::blocking([&] { own = read_storage_id(*storage.backend(), recorded.empty()); });
     if (recorded.empty() && !own.empty()) {
         const std::optional<std::string> value = own;
         co_await records.put(key, 0, value);
-        const record stored = co_await records.get(key);
-        recorded = stored.value;
+        recorded = (co_await records.get(key)).value;
     }
     storage.set_recorded_id(recorded);
     if (recorded.empty() || recorded == own) co_return std::string();

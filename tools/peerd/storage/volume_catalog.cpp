@@ -228,8 +228,7 @@ covey::task<storage_site> locate_results(std::string name, bool may_move) {
 covey::task<bool> may_have_volume(std::string name) {
     const storage_site own = co_await describe_own_storage(name);
     if (own.has_volume || !own.location.empty()) co_return own.has_volume;
-    const record stored = co_await state_service<record_store>().get(std::string(volume_records) + name);
-    co_return stored.version != 0;
+    co_return (co_await state_service<record_store>().get(std::string(volume_records) + name)).version != 0;
 }
 
 covey::task<void> erase_volume_records(std::string name, bool with_home) {
@@ -247,8 +246,7 @@ covey::task<std::vector<storage_site>> survey_storage(covey::context& ctx) {
     auto& records = state_service<record_store>();
     const std::string prefix(volume_records);
     std::vector<storage_site> sites = co_await ask_all_sites("");
-    const record_map homes = co_await records.list(prefix);
-    for (const auto& each : homes) {
+    for (const auto& each : co_await records.list(prefix)) {
         if (!who.owns(each.first.substr(prefix.size()))) continue;
         storage_site home = decode_volume_home(each.second.value);
         home.failure = "it is not running, and has the volume " + who.shown(each.first.substr(prefix.size()));

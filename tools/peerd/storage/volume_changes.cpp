@@ -26,8 +26,7 @@ covey::task<std::string> require_writable(caller who, std::string name) {
 }  // namespace
 
 covey::task<std::vector<lost_writers>> read_lost_writers(std::string name) {
-    const record stored = co_await state_service<record_store>().get(lost_writers_prefix + name);
-    co_return decode_lost_writers(stored.value);
+    co_return decode_lost_writers((co_await state_service<record_store>().get(lost_writers_prefix + name)).value);
 }
 
 covey::task<hold_answer> hold_volume(covey::context& ctx, std::uint64_t id, volume_hold wanted, hold_action what) {

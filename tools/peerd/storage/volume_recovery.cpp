@@ -29,8 +29,7 @@ covey::task<bool> job_volumes::recover_start(left_start* start, bool is_last_try
     std::string obstacle;
     bool has_changes = true;
     try {
-        const std::function<void()> compare = [&] { has_changes = has_left_changes(*start); };
-        co_await covey::blocking(compare);
+        co_await covey::blocking([&] { has_changes = has_left_changes(*start); });
         std::vector<volumes::volume_store> stores;
         for (std::size_t i = 0; has_changes && obstacle.empty() && i < start->size(); ++i) {
             const mount_facts& facts = (*start)[i].facts;

@@ -182,8 +182,7 @@ covey::task<std::string> host_folders::commit_group(attempt* now) {
     std::string failure;
     if (now->which != mounted_volume::steps::publish) failure = co_await take_moment_of(now);
     if (failure.empty()) failure = co_await publish_together(now);
-    const std::function<void()> thaw = [now] { now->paused.reset(); };
-    if (now->paused) co_await covey::blocking(thaw);
+    if (now->paused) co_await covey::blocking([now] { now->paused.reset(); });
     for (host_folder* const each : now->pending) {
         if (each->files.value().is_refused()) refuse(*each, failure);
         if (now->which == mounted_volume::steps::stage || each->files.value().is_refused()) continue;

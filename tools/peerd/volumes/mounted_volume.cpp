@@ -112,8 +112,7 @@ covey::task<void> mounted_volume::copy_to(std::string folder, tree_cache* cache)
     volumes::file_set files = m_tree->files;
     for (auto& each : files) each.second.mode &= m_how.is_read_only() && each.second.kind != volumes::entry_kind::link ? ~0222U : ~0U;
     std::unique_ptr<space_claim> claim;
-    const std::function<void()> count = [&] { claim = cache->claim("a copy of the volume " + m_how.name, folder, m_tree->bytes); };
-    co_await covey::blocking(count);
+    co_await covey::blocking([&] { claim = cache->claim("a copy of the volume " + m_how.name, folder, m_tree->bytes); });
     const volumes::local_copy nearby{m_tree->folder, &m_tree->files, volumes::local_copy::use::copy};
     const covey::util::descriptor target = volumes::open_folder(folder);
     co_await volumes::download_files(&m_store, &files, target.get(), {&nearby, true}, &m_copying);
@@ -308,8 +307,7 @@ covey::task<void> mounted_volume::check() {
     if (!m_staged || staged()->empty()) co_return;
     co_await m_store.refresh();
     m_store.require_admission();
-    const std::function<void()> inspect = [this] { inspect_changes(*staged()); };
-    co_await covey::blocking(inspect);
+    co_await covey::blocking([this] { inspect_changes(*staged()); });
 }
 
 covey::task<void> mounted_volume::stage(bool is_still) {

@@ -203,8 +203,7 @@ covey::task<std::shared_ptr<const cached_tree>> tree_cache::get(const volumes::v
     } catch (const std::exception&) {
         failure = std::current_exception();
     }
-    const std::function<void()> discard = [&next] { images::remove_tree(next.path); };
-    if (failure && next.record) co_await covey::blocking(discard);
+    if (failure && next.record) co_await covey::blocking([&next] { images::remove_tree(next.path); });
     if (failure) std::rethrow_exception(failure);
     const std::function<void()> finish = [&next] {
         for (const auto& [path, entry] : next.tree->files) {

@@ -84,8 +84,7 @@ task<result_ptr> created_by(call_ptr creation) {
 }
 
 task<void> prepare_constructor(submission* what) {
-    task<std::vector<payload_ptr>> copying = copy_outputs(std::exchange(what->inputs, {}));
-    what->what.inputs = co_await std::move(copying);
+    what->what.inputs = co_await copy_outputs(std::exchange(what->inputs, {}));
     what->what.start = {};  // it counts as waiting until its constructor starts
 }
 
@@ -177,8 +176,7 @@ task<result> send_kill(call_ptr creation, std::string identity) {
     const result_ptr created = co_await creation->ended();
     if (created->is != status::returned) co_return result();
     const auto to = std::get<covey::actor<instance>>(created->data.handles.at(0));
-    const std::vector<covey::peer_id> hosts = co_await hosts_of(to);
-    for (const covey::peer_id each : hosts) {
+    for (const covey::peer_id each : co_await hosts_of(to)) {
         if (co_await kill_on(each, identity)) break;
     }
     co_await end_lost_actor(to);
@@ -186,16 +184,14 @@ task<result> send_kill(call_ptr creation, std::string identity) {
 }
 
 task<result> send_kill_everywhere(std::string identity) {
-    const std::vector<covey::peer_id> hosts = worker_peers(*co_await own_calls());
-    for (const covey::peer_id each : hosts) co_await kill_on(each, identity);
+    for (const covey::peer_id each : worker_peers(*co_await own_calls())) co_await kill_on(each, identity);
     co_return result();
 }
 
 task<result> send_interrupt(call_ptr what, covey::peer_id origin) {
     covey::peer_id host = what->runs_at;
     if (call_ptr creation = what->actor.lock()) {
-        const covey::actor<instance> to = co_await actor_of(std::move(creation));
-        host = to.where();
+        host = (co_await actor_of(std::move(creation))).where();
     }
     if (host) co_await covey::remote(covey::on(host), covey::control_fn<interrupt_method>(), origin, what->id);
     co_return result();
@@ -230,8 +226,7 @@ task<result> send_find(std::string name) {
     if (!found) co_return with_status(status::ended);
     result made = with_handle(*found);
     for (int round = 0; round < 2; ++round) {
-        const std::vector<covey::peer_id> hosts = co_await hosts_of(*found);
-        for (const covey::peer_id each : hosts) {
+        for (const covey::peer_id each : co_await hosts_of(*found)) {
             try {
                 made.data.bytes = co_await covey::remote(covey::on(each), covey::control_fn<describe_resident>(), name);
             } catch (const covey::error&) {

@@ -61,8 +61,7 @@ std::string bytes_of(const covey::command_result& ended) {
 
 template <class T>
 covey::task<result> await_bytes(covey::task<T> work) {
-    T value = co_await std::move(work);
-    co_return result(outcome_of(status::returned, bytes_of(std::move(value))));
+    co_return result(outcome_of(status::returned, bytes_of(co_await std::move(work))));
 }
 
 /// What is unread stays with the process, so each piece can have a stream of its own.

@@ -6,7 +6,6 @@
 #include <covey/mesh/view.hpp>
 
 #include <array>
-#include <cstring>
 
 #include <ifaddrs.h>
 #include <netdb.h>
@@ -273,8 +272,7 @@ task<result> local_ranks::perform(const std::map<std::uint32_t, collective>* cal
     }
     const covey::byte_object stored = co_await covey::put(std::move(bytes));
     result made = with_handle(stored);
-    auto view = std::make_shared<const foreign::byte_view>(co_await stored.get());
-    made.fetched.emplace(stored, std::move(view));
+    made.fetched.emplace(stored, std::make_shared<const foreign::byte_view>(co_await stored.get()));
     co_return made;
 }
 

@@ -61,8 +61,7 @@ covey::task<outcome> run_on_object(order what, foreign::action kind, std::uint64
     all.last = std::make_shared<job>(std::move(what), 0, here, std::move(fetched));
     process->send(all.last);
     const at_exit cancel([&] { process->cancel(all.last); });
-    outcome answer = co_await all.last->follow(nullptr);
-    co_return answer;
+    co_return co_await all.last->follow(nullptr);
 }
 
 covey::task<foreign::reply> answer_cpp(foreign::request request, std::uint64_t gpus) {

@@ -156,8 +156,7 @@ task<void> keep_here(outcome* ended) {
         if (found.view != nullptr) {
             const covey::bytes_view bytes = std::as_bytes(**found.view);
             try {
-                std::shared_ptr<extension::object_state> own = co_await extension::put_bytes(bytes);
-                value.handles.back() = covey::byte_object(std::move(own));
+                value.handles.back() = covey::byte_object(co_await extension::put_bytes(bytes));
             } catch (const covey::error& e) {
                 if (e.code() != errc::out_of_memory) throw;
                 found.copy = heap_form(bytes);

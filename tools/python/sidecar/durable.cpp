@@ -60,8 +60,7 @@ covey::task<fields> use_workflow(operation asked) {
         request.inputs.push_back(asked.id + " " + given.at(3));
         request.names = given.at(4);
         request.canonical = &digest_in;
-        covey::task<std::string> running = steps->step(std::move(request));
-        co_return one_field(co_await std::move(running));
+        co_return one_field(co_await steps->step(std::move(request)));
     }
     if (asked.verb == "workflow.sleep") {
         co_await steps->sleep(given.at(1), nanoseconds_in(given.at(2)));
@@ -78,8 +77,7 @@ covey::task<fields> use_dict(operation asked) {
     const fields& given = asked.arguments;
     if (asked.verb == "dict.open") {
         const durable::open_options options = options_at(given.at(0));
-        byte_dict opened = co_await byte_dict::open(given.at(1), options);
-        dicts.add(asked.id, std::move(opened));
+        dicts.add(asked.id, co_await byte_dict::open(given.at(1), options));
         co_return one_field(asked.id);
     }
     const byte_dict entries = dicts.find(given.at(0));
@@ -94,8 +92,7 @@ covey::task<fields> use_dict(operation asked) {
         std::optional<std::string> value = co_await entries.get(given.at(1));
         if (value) found.push_back(std::move(*value));
     } else {
-        std::vector<std::pair<std::string, std::string>> all = co_await entries.items();
-        for (auto& each : all) {
+        for (auto& each : co_await entries.items()) {
             found.push_back(std::move(each.first));
             found.push_back(std::move(each.second));
         }
@@ -107,8 +104,7 @@ covey::task<fields> use_queue(operation asked) {
     const fields& given = asked.arguments;
     if (asked.verb == "queue.open") {
         const durable::open_options options = options_at(given.at(0));
-        byte_queue opened = co_await byte_queue::open(given.at(1), options, std::stoull(given.at(2)));
-        queues.add(asked.id, std::move(opened));
+        queues.add(asked.id, co_await byte_queue::open(given.at(1), options, std::stoull(given.at(2))));
         co_return one_field(asked.id);
     }
     const byte_queue items = queues.find(given.at(0));

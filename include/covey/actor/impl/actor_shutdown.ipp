@@ -9,7 +9,6 @@
 #include <covey/actor/detail/names.hpp>
 #include <covey/call/detail/records.hpp>
 
-#include <exception>
 #include <memory>
 #include <string>
 #include <utility>

@@ -64,8 +64,7 @@ COVEY_INLINE task<void> mesh_factory::make_shares(actor_options options, progres
         try {
             std::vector<actor_handle> made;
             if (is_alone) {
-                actor_handle member = co_await make_member(options, share.peer);
-                made.push_back(std::move(member));
+                made.push_back(co_await make_member(options, share.peer));
             } else {
                 co_await make_share(&share, &made);
             }

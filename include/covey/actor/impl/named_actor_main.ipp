@@ -13,7 +13,6 @@
 #include <chrono>
 #include <exception>
 #include <mutex>
-#include <utility>
 #include <vector>
 
 namespace covey::detail {

@@ -6,7 +6,6 @@
 #include <covey/util/assert.hpp>
 
 #include <algorithm>
-#include <exception>
 #include <string_view>
 #include <utility>
 

@@ -5,8 +5,6 @@
 #include <covey/core/detail/concat.hpp>
 #include <covey/object/detail/objects.hpp>
 
-#include <algorithm>
-#include <exception>
 #include <map>
 
 namespace covey::detail {
@@ -25,8 +23,7 @@ COVEY_INLINE task<void> replicate_local_objects(saved_objects all, std::size_t c
     }
     for (const auto& each : local) {
         const replica_goal goal{.replicas = static_cast<std::uint32_t>(copies), .warns_of_few_hosts = false};  // the actor does that
-        const auto placed = co_await replicas::add(each.second, goal);
-        const auto& [stored, failure] = placed;
+        const auto [stored, failure] = co_await replicas::add(each.second, goal);
         if (stored < copies && !failure.empty())
             calls.env().log(log_level::warning, concat({"an object that a restartable actor holds was not replicated: ", failure}));
     }

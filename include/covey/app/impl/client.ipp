@@ -208,8 +208,7 @@ task<json> call(std::string app, client_options options, std::string body) {
 task<std::string> spawn(std::string app, client_options options, std::string key, std::string body) {
     key = key.empty() ? random_key() : digest_of(key);
     app_request request(app, options, "PUT", "/spawn/" + key, std::move(body));
-    const std::string answer = co_await request.send();
-    co_return app + "/" + parse_reply<std::string>(answer);
+    co_return app + "/" + parse_reply<std::string>(co_await request.send());
 }
 
 task<json> fetch(std::string id, client_options options, std::string result_type) {
@@ -227,8 +226,7 @@ task<json> fetch(std::string id, client_options options, std::string result_type
 
 task<bool> is_done(std::string id, client_options options) {
     app_request request = request_about(id, options, "GET", "/done");
-    const std::string answer = co_await request.send();
-    co_return parse_reply<bool>(answer);
+    co_return parse_reply<bool>(co_await request.send());
 }
 
 task<void> cancel(std::string id, client_options options) {

@@ -102,8 +102,7 @@ private:
         }
         if (!co_await m_runner->store().contains(handle.substr(identity_digits)))
             throw http::status_error(no_call, "there is no such call, or its result has expired");
-        const bool has_ended = co_await m_runner->store().has_ended(handle.substr(identity_digits));
-        co_return json(has_ended);
+        co_return json(co_await m_runner->store().has_ended(handle.substr(identity_digits)));
     }
 
     /// Returns null if the call does not end within about a second.

@@ -77,8 +77,7 @@ COVEY_INLINE task<void> single_start::take_place() {
         co_return;
     }
     if (m_chosen_by != nullptr) {
-        held_place found = co_await service.call_scheduler().reserve(*m_chosen_by, m_entry, terms);
-        m_held = std::make_shared<const held_place>(std::move(found));
+        m_held = std::make_shared<const held_place>(co_await service.call_scheduler().reserve(*m_chosen_by, m_entry, terms));
         target = m_held->where;
         terms.needs = &m_held->number;
     }

@@ -4,7 +4,6 @@
 #include <covey/core/hash.hpp>
 #include <covey/mesh/view.hpp>
 
-#include <algorithm>
 #include <array>
 #include <cstring>
 #include <tuple>

@@ -180,15 +180,13 @@ private:
         std::exception_ptr failure = caught([&first_failure] { first_failure.rethrow(); });
         std::string value;
         try {
-            task<void> attempts = continue_attempts(m_options, m_function, one, std::exchange(failure, nullptr), first);
-            co_await std::move(attempts);
+            co_await continue_attempts(m_options, m_function, one, std::exchange(failure, nullptr), first);
             value = one.take_result();
         } catch (...) {
             failure = std::current_exception();
             value = call;
         }
-        task<void> finishing = finish(sent->group, sent->indices[position], std::move(value), std::move(failure));
-        co_await std::move(finishing);
+        co_await finish(sent->group, sent->indices[position], std::move(value), std::move(failure));
     }
 
     task<void> finish(std::size_t group, std::size_t index, std::string value, std::exception_ptr failure) {
@@ -275,8 +273,7 @@ private:
     task<void> start_more() {
         if (m_support.decoder != nullptr || switches_to_ranges()) {
             range_dealer dealer(m_calls, m_map, m_options, std::exchange(m_support, {}));
-            task<void> dealing = m_options.idempotent ? unguarded(dealer.run()) : dealer.run();
-            co_await std::move(dealing);
+            co_await (m_options.idempotent ? unguarded(dealer.run()) : dealer.run());
             if (m_map.source.unsent() == 0) co_return m_is_exhausted.set();
         }
         std::vector<task<void>> all;
@@ -291,8 +288,7 @@ private:
     }
     task<void> await_growth() {
         for (bool has_grown = false; !has_grown;) {
-            const bool goes_on = co_await wait_a_moment();
-            if (!goes_on) co_return;
+            if (!co_await wait_a_moment()) co_return;
             // Small steps are skipped, which bounds the recursion.
             has_grown = switches_to_ranges() || m_options.lanes(m_calls, m_inputs) > m_lanes + m_lanes / 16;
         }

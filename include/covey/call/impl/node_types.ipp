@@ -8,7 +8,6 @@
 #include <covey/util/hex.hpp>
 
 #include <algorithm>
-#include <charconv>
 #include <cmath>
 #include <tuple>
 

@@ -66,8 +66,7 @@ private:
         std::atomic<std::size_t>& accepted = self->m_calls.records().asked_for;  // a leaving peer waits for these
         accepted.fetch_add(1, std::memory_order_relaxed);
         try {
-            task<void> running = self->run(std::move(order));
-            co_await std::move(running);
+            co_await self->run(std::move(order));
         } catch (...) {
             // The sender counts the calls without an outcome as lost.
         }

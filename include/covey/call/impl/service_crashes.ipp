@@ -6,8 +6,6 @@
 #include <covey/mesh/companion_label.hpp>
 #include <covey/task/schedule.hpp>
 
-#include <algorithm>
-
 namespace covey {
 
 namespace detail {

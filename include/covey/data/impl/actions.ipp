@@ -4,8 +4,6 @@
 #include <covey/data/detail/arrow.hpp>
 #include <covey/data/detail/execution.hpp>
 
-#include <algorithm>
-#include <exception>
 #include <utility>
 
 namespace covey::data::detail {

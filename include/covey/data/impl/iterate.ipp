@@ -110,8 +110,7 @@ inline task<std::string> fill_queue(std::shared_ptr<execution> run, ordered_queu
     // NOLINTNEXTLINE(cppcoreguidelines-avoid-capturing-lambda-coroutines): it outlives its calls
     const auto produce = [&](std::size_t index) -> task<void> {
         co_await queue->wait_for_space(index);
-        const partition_result result = co_await last->run_partition(index, queue);
-        run->record(result);
+        run->record(co_await last->run_partition(index, queue));
         queue->end_partition(index);
     };
     co_await last->for_partitions(0, last->partitions(), produce);

@@ -249,8 +249,7 @@ inline task<std::vector<expression>> read_key_sets(const slice_group* rows, cons
     std::map<std::size_t, arrow::ArrayVector> values;
     for (const slice& each : rows->slices) {
         *last_owner = each.data.owner();
-        const std::vector<batch> batches = co_await fetch_slice(each, schema, false);
-        for (const batch& some : batches) {
+        for (const batch& some : co_await fetch_slice(each, schema, false)) {
             for (const auto& entry : *columns) values[entry.first].push_back(some->column(entry.second));
         }
     }

@@ -4,7 +4,6 @@
 #include <covey/data/detail/folds.hpp>
 
 #include <algorithm>
-#include <charconv>
 #include <cmath>
 #include <sstream>
 
@@ -122,8 +121,7 @@ COVEY_INLINE task<void> pool_set::start() {
 }
 
 COVEY_INLINE task<void> pool_set::stop() {
-    const std::vector<std::shared_ptr<running_pool>> all = std::exchange(m_kept, {});
-    for (const std::shared_ptr<running_pool>& pool : all) co_await pool->stop();
+    for (const std::shared_ptr<running_pool>& pool : std::exchange(m_kept, {})) co_await pool->stop();
 }
 
 COVEY_INLINE task<std::shared_ptr<running_pool>> pool_set::get(std::uint32_t id) {

@@ -126,8 +126,7 @@ inline task<void> write_partitions(execution* run, stage* last, output_transacti
             co_return run->update([](run_statistics& all) { ++all.resumed_partitions; });
         if (only != nullptr && only->hashes.empty()) co_return;
         staged_paths paths(to, only == nullptr ? index : only->partition);
-        const std::size_t original = only == nullptr ? index : only->original;
-        const partition_result result = co_await last->run_partition(original, &paths, only);
+        const partition_result result = co_await last->run_partition(only == nullptr ? index : only->original, &paths, only);
         if (only == nullptr) run->record(result);
         const partition_errors errors = only == nullptr ? errors_of(result) : record_retry(*run, result, *only);
         co_await blocking([&] {

@@ -190,15 +190,9 @@ task<reply> collection::send(collection self, std::shared_ptr<request> asked) {
 
 task<void> reply_ignored(task<reply> pending) { co_await std::move(pending); }
 
-task<bool> reply_ok(task<reply> pending) {
-    const reply given = co_await std::move(pending);
-    co_return given.ok;
-}
+task<bool> reply_ok(task<reply> pending) { co_return (co_await std::move(pending)).ok; }
 
-task<std::uint64_t> reply_number(task<reply> pending) {
-    const reply given = co_await std::move(pending);
-    co_return given.number;
-}
+task<std::uint64_t> reply_number(task<reply> pending) { co_return (co_await std::move(pending)).number; }
 
 task<void> push_to(const collection& queue, std::string value, std::uint64_t capacity) {
     return check_pushed(queue.call({.what = operation::push, .value = std::move(value), .number = capacity}), capacity);

@@ -45,8 +45,7 @@ public:
         if (m_store.version() == 0 && !m_options.allow_unshared) co_await require_shared(std::string(m_options.location));
         co_await m_store.require_finished();
         co_await m_store.register_user();
-        const std::function<void()> create = [this] { create_folder(); };
-        co_await blocking(create);
+        co_await blocking([this] { create_folder(); });
         co_await update(earlier ? &*earlier : nullptr);
     }
     const std::string& path() const noexcept { return m_path; }
@@ -179,8 +178,7 @@ private:
         } catch (const storage::storage_error&) {
             failure = std::current_exception();
         }
-        const std::function<void()> note = [&] { note_written(plan, failure == nullptr); };
-        if (!plan.written.empty()) co_await blocking(note);
+        if (!plan.written.empty()) co_await blocking([&] { note_written(plan, failure == nullptr); });
         if (failure) std::rethrow_exception(failure);
         m_seen_version = m_store.version();
     }

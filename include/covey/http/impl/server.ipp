@@ -66,8 +66,7 @@ public:
         m_all.push_back(one);
     }
     task<void> on_drain() {
-        const std::vector<std::shared_ptr<lifetime>> stopping = stop_all();
-        for (const auto& each : stopping) co_await lifetime::stop(each);
+        for (const auto& each : stop_all()) co_await lifetime::stop(each);
     }
 
 private:

@@ -9,7 +9,6 @@
 #include <covey/task/when_all.hpp>
 
 #include <cstdlib>
-#include <cstring>
 #include <mutex>
 
 namespace covey::detail {
@@ -90,8 +89,7 @@ COVEY_INLINE task<std::vector<lost_input>> flow_reader::fetch(std::uint64_t shar
     std::vector<task<std::vector<lost_input>>> fetches;
     fetches.reserve(lanes.size());
     for (std::vector<std::size_t>& lane : lanes) fetches.push_back(fetch_some(std::move(lane)));
-    const auto lost_by_lane = co_await when_all(std::move(fetches));
-    for (const std::vector<lost_input>& some : lost_by_lane) lost.insert(lost.end(), some.begin(), some.end());
+    for (const std::vector<lost_input>& some : co_await when_all(std::move(fetches))) lost.insert(lost.end(), some.begin(), some.end());
     co_return lost;
 }
 
@@ -111,8 +109,7 @@ COVEY_INLINE std::uint64_t digest_of(bytes_view bytes) noexcept { return checksu
 
 COVEY_INLINE task<flow_value> store_bytes(bytes_view bytes, inner_objects inner, std::uint64_t digest) {
     raise_malloc_thresholds();
-    std::shared_ptr<object_state> stored = co_await put_bytes(bytes, std::move(inner));
-    flow_value result = flow_value_of(std::move(stored));
+    flow_value result = flow_value_of(co_await put_bytes(bytes, std::move(inner)));
     result.digest = digest;
     co_return result;
 }

@@ -186,8 +186,7 @@ COVEY_INLINE task<void> read_ranges(std::shared_ptr<object_state> object, std::v
 
 COVEY_INLINE task<bool> spill(byte_object data) {
     if (!data) co_return false;
-    auto write = [&data] { return data.state()->spill(true) != 0; };
-    co_return co_await blocking(write);
+    co_return co_await blocking([&data] { return data.state()->spill(true) != 0; });
 }
 
 COVEY_INLINE task<std::vector<std::uint8_t>> read_range(byte_object data, std::size_t offset, std::size_t size) {

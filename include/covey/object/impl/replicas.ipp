@@ -276,8 +276,7 @@ COVEY_INLINE task<std::pair<std::size_t, std::string>> replicas::add(std::shared
 COVEY_INLINE task<void> replicate(std::shared_ptr<object_state> object, unsigned count, bool warns_of_few_hosts) {
     if (count == 0) co_return;
     if (count > replicas_max) throw error(errc::bad_argument, concat({count, " object replicas requested; the maximum is ", replicas_max}));
-    const auto placed = co_await replicas::add(std::move(object), {count, warns_of_few_hosts});
-    const auto& [stored, failure] = placed;
+    const auto [stored, failure] = co_await replicas::add(std::move(object), {count, warns_of_few_hosts});
     if (stored >= count) co_return;
     throw error(errc::unreachable, concat({count, " object replicas requested, ", stored,
                                            " stored: ", failure.empty() ? "no other peer is available" : failure}));
@@ -385,8 +384,7 @@ COVEY_INLINE task<void> replicas::hand_over(std::shared_ptr<objects> home, uniqu
     const call_options options{.deadline = std::chrono::seconds(5)};
     const std::vector<peer_id> asked(primaries.begin(), primaries.end());
     if (!asked.empty()) {
-        const auto answers = co_await try_on_every(options, asked, control_fn<replace_object_keeper>(), home->self());
-        for (const auto& each : answers) {
+        for (const auto& each : co_await try_on_every(options, asked, control_fn<replace_object_keeper>(), home->self())) {
             if (!each.has_value() || !each.value()) primaries.erase(each.peer);
         }
     }

@@ -41,8 +41,7 @@ private:
         std::vector<task<std::size_t>> fetches;
         for (std::size_t i = first; i < std::min(end, m_order.size()); ++i) fetches.push_back(fetch(m_order[i].second));
         if (end < m_order.size()) fetches.push_back(fetch_later(end));
-        const auto winner = co_await when_any(std::move(fetches));
-        co_return winner.second;
+        co_return (co_await when_any(std::move(fetches))).second;
     }
     task<std::size_t> fetch_later(std::size_t first) const {
         for (bool is_arriving = true; is_arriving;) {

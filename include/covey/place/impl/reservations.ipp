@@ -19,7 +19,6 @@
 #include <string>
 #include <utility>
 #include <variant>
-#include <vector>
 
 namespace covey::detail {
 

@@ -107,8 +107,7 @@ child_order order_of(command_spec spec, launching::launch_request wanted) {
 task<prepared_image> await_image(image description) {
     prepare_options options;
     options.stop = co_await get_stop_token();
-    const auto prepare = [&] { return prepare_image(description, options); };
-    co_return co_await blocking(prepare);
+    co_return co_await blocking([&] { return prepare_image(description, options); });
 }
 
 task<child_order> prepare_launch(command_spec spec) {
@@ -118,8 +117,7 @@ task<child_order> prepare_launch(command_spec spec) {
     if (spec.environment.empty()) co_return order_of(std::move(spec), std::move(wanted));
     check(spec);  // before the build
     const prepared_image prepared = co_await await_image(spec.environment);
-    const auto plan = [&] { return order_in_image(spec, wanted, prepared); };
-    co_return co_await blocking(plan);
+    co_return co_await blocking([&] { return order_in_image(spec, wanted, prepared); });
 }
 
 }  // namespace covey::detail::processes

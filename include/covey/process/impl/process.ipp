@@ -33,10 +33,7 @@ private:
     std::shared_ptr<child> m_child;
 };
 
-task<exit_status> status_after(std::shared_ptr<link> running, ending how) {
-    const command_result result = co_await running->end(how);
-    co_return result.status;
-}
+task<exit_status> status_after(std::shared_ptr<link> running, ending how) { co_return (co_await running->end(how)).status; }
 
 task<void> stop_quietly(std::shared_ptr<link> running) {
     try {
@@ -174,16 +171,14 @@ task<command_result> process::try_run(command what) {
     child_order prepared = co_await prepare_launch(what.spec());
     run_permit permit;
     co_await permit.acquire();
-    auto running = co_await start_here(std::move(prepared));
-    co_return co_await run_to_end(std::move(running));
+    co_return co_await run_to_end(co_await start_here(std::move(prepared)));
 }
 
 task<process> process::start(command what) {
     using namespace detail::processes;
     child_order prepared = co_await prepare_launch(what.spec());
     prepared.has_open_input = true;
-    auto running = co_await start_here(std::move(prepared));
-    co_return process(std::move(running));
+    co_return process(co_await start_here(std::move(prepared)));
 }
 
 const std::shared_ptr<detail::processes::link>& process::link() const {

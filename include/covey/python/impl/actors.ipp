@@ -34,8 +34,7 @@ inline task<reply> create_here(request what, companion_ptr* started, double core
 /// The same for a proxy on another host, as long as the stream is open.
 inline stream<reply> create_for_caller(request what) {
     companion_ptr started;
-    reply answer = co_await create_here(std::move(what), &started, 0);
-    co_yield std::move(answer);
+    co_yield co_await create_here(std::move(what), &started, 0);
     event never_set;
     co_await never_set.wait();
 }

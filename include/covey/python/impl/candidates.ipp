@@ -1,7 +1,6 @@
 #include <covey/mesh/view.hpp>
 #include <covey/python/detail/candidates.hpp>
 
-#include <algorithm>
 #include <mutex>
 #include <set>
 

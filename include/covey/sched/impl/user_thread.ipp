@@ -4,8 +4,6 @@
 #include <covey/sched/compute_threads.hpp>
 #include <covey/sched/detail/user_thread.hpp>
 
-#include <algorithm>
-#include <cerrno>
 #include <cstdlib>
 #include <fstream>
 #include <memory>

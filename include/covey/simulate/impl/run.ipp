@@ -4,7 +4,6 @@
 #include <covey/simulate/impl/run_record.hpp>
 #include <covey/task/work.hpp>
 
-#include <cstdio>
 #include <cstdlib>
 #include <filesystem>
 #include <mutex>

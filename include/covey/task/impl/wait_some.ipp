@@ -35,8 +35,7 @@ COVEY_INLINE task<void> wait_for_count(std::vector<task<void>> waits, std::size_
     std::vector<task<void>> ends;
     ends.push_back(alternative(counter.enough.wait()));
     if (limit != duration::max()) ends.push_back(alternative(schedule_after(limit)));
-    auto first = when_any(when_all(std::move(waits)), when_any(std::move(ends)));
-    co_await std::move(first);
+    co_await when_any(when_all(std::move(waits)), when_any(std::move(ends)));
 }
 
 }  // namespace covey::detail

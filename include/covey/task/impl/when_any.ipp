@@ -8,7 +8,6 @@
 #include <exception>
 #include <memory>
 #include <span>
-#include <utility>
 
 namespace covey::detail {
 

@@ -53,8 +53,7 @@ COVEY_INLINE task<std::uint64_t> catalog::claim(writer_id owner) {
             if (holder && std::pair(holder->started, holder->epoch) > std::pair(owner.started, owner.epoch)) throw_taken_over();
         }
         m_generation = latest + 1;
-        const std::string key = generation_key(m_generation);
-        if (!co_await m_root.create(key, encoded.view())) continue;
+        if (!co_await m_root.create(generation_key(m_generation), encoded.view())) continue;
         for (const std::string& marker : markers) {
             if (generation_of(marker) != 0) co_await m_root.remove(marker);
         }
@@ -75,12 +74,10 @@ COVEY_INLINE task<void> catalog::publish(std::string name, manifest contents) {
     if (ranked) {
         byte_buffer encoded;
         wire::encode(encoded, *ranked);
-        const std::string ranking_key = name + "/ranking";
-        co_await m_root.put(ranking_key, encoded.view());
+        co_await m_root.put(name + "/ranking", encoded.view());
     }
     const std::string key = name + "/manifest";
-    const storage::bytes bytes = encode_manifest(contents);
-    co_await m_root.put(key, bytes);
+    co_await m_root.put(key, encode_manifest(contents));
     m_scores[name] = {contents.score, ranked};
     // A later generation that this check misses will see the new checkpoint, so it cannot be reading one that is pruned below.
     co_await check_ownership();

@@ -26,8 +26,7 @@ inline void check_type(const std::string& name, const stored_type& stored, const
 }
 
 COVEY_INLINE task<std::vector<checkpoint_folder>> list_folders(storage::store root) {
-    const std::vector<std::string> keys = co_await root.list("checkpoint-");
-    co_return group_by_checkpoint(keys);
+    co_return group_by_checkpoint(co_await root.list("checkpoint-"));
 }
 
 COVEY_INLINE task<std::optional<ranking>> read_ranking(storage::store root, std::string name) {

@@ -62,8 +62,7 @@ struct stoppable_run {
 /// The service of a peer.
 struct preemptions {
     task<void> on_drain() {
-        const std::vector<std::shared_ptr<preemption_watch::signals>> running = ranks.all();
-        for (const auto& each : running) co_await each->released.wait();
+        for (const auto& each : ranks.all()) co_await each->released.wait();
     }
 
     weak_registry<preemption_watch::signals> ranks;  // by token

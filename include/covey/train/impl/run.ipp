@@ -77,8 +77,7 @@ inline task<packed> run_function(session_state* state, job* what) {
     state->current->finish();
     co_await wait_for_all_ranks(state);
     co_await state->logged.exchange(&state->group, &state->recorder);
-    const auto flush_metrics = [state] { state->recorder.flush(); };
-    if (run.rank() == 0) co_await blocking(flush_metrics);
+    if (run.rank() == 0) co_await blocking([state] { state->recorder.flush(); });
     co_await state->group.barrier();  // the team must not end before rank 0 has reported a failed write
     if (run.rank() != 0) result = {};
     co_return result;
@@ -94,8 +93,7 @@ inline task<packed> run_rank(team& mine, job what) {  // NOLINT(cppcoreguideline
     publish_activity(here, token, state.current);
     state.group = co_await mine.join();
     if (what.checkpoints) {
-        std::string name = "checkpoints " + std::to_string(token);
-        cpu_group writers = co_await covey::detail::join_team_group(std::move(name), mine.size());
+        cpu_group writers = co_await covey::detail::join_team_group("checkpoints " + std::to_string(token), mine.size());
         task_context context = service_host::of(here).control_context();
         context.stop = {};  // a process that is told to end still saves; `close` stops the writer
         state.writer =

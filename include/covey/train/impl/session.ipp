@@ -5,7 +5,6 @@
 
 #include <array>
 #include <cstdio>
-#include <exception>
 
 namespace covey::train {
 

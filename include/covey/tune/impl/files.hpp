@@ -26,8 +26,7 @@ inline task<void> remove_checkpoints(std::string location, std::vector<std::stri
 
 /// Deletes the checkpoints that were replaced. What cannot be deleted is left to `sweep_checkpoints`.
 inline task<void> collect_garbage(std::shared_ptr<coordinator> shared) {
-    std::vector<std::string> keys = shared->take_garbage();
-    co_await remove_checkpoints(shared->checkpoints(false), std::move(keys));
+    co_await remove_checkpoints(shared->checkpoints(false), shared->take_garbage());
 }
 
 /// Deletes all checkpoints that no trial refers to, such as those of a process that died before its commit. No trial may be running.

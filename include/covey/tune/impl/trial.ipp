@@ -117,8 +117,7 @@ private:
     }
 
     task<void> begin() {
-        const bool may_run = co_await ask<serve_begin>(m_what.attempt, m_call.self() == m_what.coordinator);
-        if (!may_run) throw stopped{};
+        if (!co_await ask<serve_begin>(m_what.attempt, m_call.self() == m_what.coordinator)) throw stopped{};
         if (m_team == nullptr) co_return;
         m_group = co_await covey::detail::join_team_group("trial " + attempt_name(), m_team->size());
     }

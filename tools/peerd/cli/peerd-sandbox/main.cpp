@@ -185,8 +185,7 @@ covey::task<int> run_request(sandbox_request request, covey::image image, covey:
     int code = status.reason == covey::end_reason::timed_out ? timed_out : status.code;
     if (status.reason != covey::end_reason::finished) std::fprintf(stderr, "peerd: the program was ended: %s\n", status.describe().c_str());
     for (const std::string& each : request.options["output"]) {
-        const bool is_copied = co_await download_file(box, each);
-        if (!is_copied && code == 0) code = 1;
+        if (!co_await download_file(box, each) && code == 0) code = 1;
     }
     co_await box.stop();
     co_return code;

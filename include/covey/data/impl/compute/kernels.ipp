@@ -9,7 +9,6 @@
 #include <chrono>
 #include <cmath>
 #include <ctime>
-#include <limits>
 
 namespace covey::data::detail {
 

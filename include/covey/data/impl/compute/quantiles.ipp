@@ -5,7 +5,6 @@
 
 #include <arrow/array/builder_primitive.h>
 
-#include <numeric>
 #include <span>
 
 namespace covey::data::detail {

@@ -7,7 +7,6 @@
 
 #include <arrow/scalar.h>
 
-#include <cstring>
 #include <span>
 
 namespace covey::data::detail {

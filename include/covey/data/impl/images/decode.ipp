@@ -7,7 +7,6 @@
 #include <algorithm>
 #include <array>
 #include <csetjmp>
-#include <cstdio>
 #include <string>
 
 #include <jpeglib.h>

@@ -7,8 +7,6 @@
 
 #include <arrow/io/file.h>
 
-#include <optional>
-
 namespace covey::data::detail::io {
 
 inline std::string format_extension(file_format format) {

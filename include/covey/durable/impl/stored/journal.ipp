@@ -154,8 +154,7 @@ task<bool> journal::write(flush_plan* plan) {
     if (!plan->addition.empty()) {
         try {
             // An opener takes the next slot before it reads the tail.
-            const std::string next = numbered_key(log_prefix, plan->slot);
-            co_return co_await m_tail->append_before(plan->addition, next);
+            co_return co_await m_tail->append_before(plan->addition, numbered_key(log_prefix, plan->slot));
         } catch (const storage::storage_error&) {
             m_tail.reset();
             *plan = plan_flush();  // a batch, which can be retried
@@ -163,8 +162,7 @@ task<bool> journal::write(flush_plan* plan) {
     }
     if (plan->batch.empty()) {
         const auto probe = [&] { return m_io->exists(numbered_key(log_prefix, plan->slot)); };
-        const bool is_taken = co_await with_retries(&probe, m_options.write_retries);
-        co_return !is_taken;
+        co_return !co_await with_retries(&probe, m_options.write_retries);
     }
     if (plan->slot % takeover_check_period == 0) {
         if (co_await is_asked_to_stop(m_io.get(), plan->writer)) co_return false;

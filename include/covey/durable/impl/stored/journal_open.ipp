@@ -163,8 +163,7 @@ private:
             co_await read_to_end();
             check_may_claim();
             if (attempt == 2) {
-                const std::string request = sortable(m_history.writer);
-                co_await m_io.put(takeover_key, as_bytes_view(request));
+                co_await m_io.put(takeover_key, as_bytes_view(sortable(m_history.writer)));
                 co_await read_to_end();
                 check_may_claim();
             }

@@ -66,8 +66,7 @@ journal_address locate(const open_options& options, std::string_view folder) {
 task<journal_place> resolve(const journal_address* address) {
     journal_place place = address->place;
     if (!address->shared_by_id) co_return place;
-    const std::vector<std::string> own = co_await place.store.list();
-    if (!own.empty()) co_return place;
+    if (!(co_await place.store.list()).empty()) co_return place;
     const std::uint64_t token = co_await highest_token(io_of(address->shared_by_id));
     if (token >= address->min_token) place.store = address->shared_by_id;
     co_return place;

@@ -74,8 +74,7 @@ task<std::vector<file_piece>> match_earlier_pieces(const volume_store* volume, c
         try {
             storage::bytes chunk;
             if (misses < max_misses) chunk = co_await volume->read_chunk(piece.chunk, {});
-            const std::function<void()> cut = [&] { parts = cut_edited_piece(piece, piece_in(chunk, piece), data); };
-            if (!chunk.empty()) co_await blocking(cut);
+            if (!chunk.empty()) co_await blocking([&] { parts = cut_edited_piece(piece, piece_in(chunk, piece), data); });
         } catch (const storage::storage_error&) {
             // It is stored again.
         }

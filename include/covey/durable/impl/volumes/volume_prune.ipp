@@ -36,8 +36,7 @@ task<void> secure_versions(const volume_store* volume, std::set<std::uint64_t>* 
             continue;
         }
         if (!kept->contains(*at - 1) && *at != volume->version()) {
-            const byte_buffer whole = found->encode();
-            co_await volume->storage().put(numbered_key(version_prefix, *at), whole.view());
+            co_await volume->storage().put(numbered_key(version_prefix, *at), found->encode().view());
         }
         found->add_chunks_to(*used);
         ++at;

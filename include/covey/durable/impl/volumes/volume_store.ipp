@@ -101,8 +101,7 @@ task<void> volume_store::refresh() {
         if (present == pruned) throw storage::corrupt(name_of(present) + " is the latest version, but was pruned");
         version_chain chain = co_await read_chain(present, m_version);
         if (chain.is_pruned) continue;  // so there is a later one by now
-        const std::function<void()> decode = [&] { advance(std::move(chain), present); };
-        co_await blocking(decode);
+        co_await blocking([&] { advance(std::move(chain), present); });
         co_return;
     }
 }
@@ -113,8 +112,7 @@ task<bool> volume_store::is_unfinished() const {
     const version_note& note = m_latest.note;
     if (m_version > 1 || !files().empty() || note.time_ms == 0 || note.by.starts_with("job ") || note.by.starts_with("app "))
         co_return false;
-    const std::vector<std::string> chunks = co_await m_store.list(chunk_prefix);
-    co_return !chunks.empty();
+    co_return !(co_await m_store.list(chunk_prefix)).empty();
 }
 
 task<void> volume_store::require_finished() const {
@@ -130,8 +128,7 @@ task<std::optional<manifest>> volume_store::read_version(std::uint64_t number) c
     version_chain chain = co_await read_chain(number, 0);
     if (chain.is_pruned) co_return std::nullopt;
     volume_store earlier(m_store);
-    const std::function<void()> decode = [&] { earlier.advance(std::move(chain), number); };
-    co_await blocking(decode);
+    co_await blocking([&] { earlier.advance(std::move(chain), number); });
     co_return std::move(earlier.m_latest);
 }
 

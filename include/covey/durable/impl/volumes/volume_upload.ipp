@@ -89,8 +89,7 @@ public:
         bool is_new = false;
         if (!data.empty()) is_new = co_await m_volume.write_chunk(name, data);
         if (is_new) m_progress.add_stored(data.size());
-        const std::function<void()> count = [&] { m_progress.add(bytes); };
-        co_await blocking(count);
+        co_await blocking([&] { m_progress.add(bytes); });
     }
 
 private:

@@ -16,15 +16,9 @@ void check_options(const image& environment, const sandbox_options& options) {
     require(options.max_processes != 0 && options.disk_mib != 0, "max_processes and disk_mib must be positive");
 }
 
-task<process> process_in(task<std::shared_ptr<link>> starting) {
-    std::shared_ptr<link> running = co_await std::move(starting);
-    co_return process(std::move(running));
-}
+task<process> process_in(task<std::shared_ptr<link>> starting) { co_return process(co_await std::move(starting)); }
 
-task<command_result> result_in(task<std::shared_ptr<link>> starting) {
-    std::shared_ptr<link> running = co_await std::move(starting);
-    co_return co_await run_to_end(std::move(running));
-}
+task<command_result> result_in(task<std::shared_ptr<link>> starting) { co_return co_await run_to_end(co_await std::move(starting)); }
 
 /// Keeps the sandbox while the task runs.
 template <class T>

@@ -84,8 +84,7 @@ std::vector<std::string> files_to_upload(const std::string& local_path) {
 }
 
 task<void> upload_files(actor<sandbox_actor> there, std::string local_path, std::string path) {
-    const auto list = [&] { return files_to_upload(local_path); };
-    const std::vector<std::string> endings = co_await blocking(list);
+    const std::vector<std::string> endings = co_await blocking([&] { return files_to_upload(local_path); });
     for (const std::string& each : endings) {
         task<void> uploading = each.ends_with('/')
                                    ? discarding(transfer_whole(there, transfer_of(path + each), {.what = action::make_folder}))
@@ -98,8 +97,7 @@ task<void> download_file(actor<sandbox_actor> there, std::string path, std::stri
     std::optional<util::replacement> file;
     std::string piece;
     try {
-        const auto create = [&] { file.emplace(local_path); };
-        co_await blocking(create);
+        co_await blocking([&] { file.emplace(local_path); });
         const std::shared_ptr<link> running = co_await start_inside(there, transfer_of(path), true, {.what = action::read_file});
         const auto append = [&] { file->write(piece); };
         for (std::uint64_t total = 0;;) {
@@ -110,8 +108,7 @@ task<void> download_file(actor<sandbox_actor> there, std::string path, std::stri
             co_await blocking(append);
         }
         co_await finish_transfer(running, "read");
-        const auto commit = [&] { file->commit(); };
-        co_await blocking(commit);
+        co_await blocking([&] { file->commit(); });
     } catch (const std::system_error& failure) {
         fail_transfer("download", path, failure.what());
     }

@@ -71,8 +71,7 @@ task<std::shared_ptr<box>> box::create(image description, box_settings settings)
     std::exception_ptr failure;
     try {
         // First, so that a refusal does not wait for the build.
-        const auto limit = [&] { self->m_cgroup = create_sandbox_cgroup(settings); };
-        co_await blocking(limit);
+        co_await blocking([&] { self->m_cgroup = create_sandbox_cgroup(settings); });
         const prepared_image prepared = co_await await_image(std::move(description));
         self->m_user = unused_user();
         const auto plan = [&] {

@@ -144,8 +144,7 @@ private:
         m_gpus = host.calls().gpus_held_by(here);
         std::optional<process> idle = m_idle->take(m_gpus, m_what.run, m_command);
         if (!idle) co_return;
-        std::string request = idle_commands::request_for(m_command);
-        if (co_await idle->write(std::move(request))) m_process = std::move(idle);
+        if (co_await idle->write(idle_commands::request_for(m_command))) m_process = std::move(idle);
     }
 
     void release_command() {
@@ -316,8 +315,7 @@ private:
     }
 
     task<void> record_last_samples() {
-        const auto record = [this] { record_samples(); };
-        co_await shield(blocking(record));
+        co_await shield(blocking([this] { record_samples(); }));
     }
 
     task<void> check_status() {
@@ -449,8 +447,7 @@ task<outcome> run_program(context& call, assignment what, program_plan plan) {
     how = attempt.revise(std::move(how));
     const bool is_finite = std::all_of(how.values.begin(), how.values.end(), [](double value) { return std::isfinite(value); });
     const bool has_failed = (how.kind == outcome::type::failed && !call.stop_token().stop_requested()) || !is_finite;
-    const auto clean_up = [&] { attempt.clean_up(has_failed); };
-    co_await shield(blocking(clean_up));
+    co_await shield(blocking([&] { attempt.clean_up(has_failed); }));
     if (cancellation != nullptr) std::rethrow_exception(cancellation);
     co_return how;
 }
