@@ -2,7 +2,6 @@
 
 #include <peerd/attach/channel.hpp>
 
-#include <covey/task/schedule.hpp>
 #include <covey/task/timeout.hpp>
 #include <covey/task/when_any.hpp>
 
@@ -42,25 +41,10 @@ void app_forwarder::close() {
 }
 
 covey::task<void> app_forwarder::serve(std::shared_ptr<port> at) {
-    const auto wait = [](port* of) -> covey::task<void> { co_await of->is_unused.wait(); };
-    co_await covey::when_any(accept_all(at), wait(at.get()));
-}
-
-/// Further clients wait in the kernel's queue.
-covey::task<void> app_forwarder::accept_all(std::shared_ptr<port> at) {
     constexpr std::size_t max_connections = 1024;
-    for (;;) {
-        try {
-            while (m_connections < max_connections) {
-                descriptor client = co_await accept_next(&at->listener);
-                ++m_connections;
-                m_tasks.spawn(carry(at, std::move(client)));
-            }
-        } catch (const std::system_error&) {
-            // There may be a descriptor soon. A request to stop ends the pause.
-        }
-        co_await covey::schedule_after(std::chrono::milliseconds(50));
-    }
+    const auto take = [this, at](descriptor client) { m_tasks.spawn(carry(at, std::move(client))); };
+    const auto wait = [](port* of) -> covey::task<void> { co_await of->is_unused.wait(); };
+    co_await covey::when_any(accept_all(&at->listener, &m_connections, max_connections, take), wait(at.get()));
 }
 
 std::vector<covey::peer_id> app_forwarder::live_gateways(const port& of) {

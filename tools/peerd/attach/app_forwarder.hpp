@@ -31,7 +31,6 @@ private:
     };
 
     covey::task<void> serve(std::shared_ptr<port> at);
-    covey::task<void> accept_all(std::shared_ptr<port> at);
     covey::task<void> carry(std::shared_ptr<port> from, descriptor client);
     std::vector<covey::peer_id> live_gateways(const port& of);
 

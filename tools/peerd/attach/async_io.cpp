@@ -4,6 +4,7 @@
 #include <peerd/relay/replica_ports.hpp>
 
 #include <covey/task/event.hpp>
+#include <covey/task/schedule.hpp>
 
 #include <array>
 #include <cerrno>
@@ -86,22 +87,6 @@ private:
     std::set<std::shared_ptr<file_wait>> m_waits;
 };
 
-class listed_wait {
-public:
-    explicit listed_wait(std::vector<pollfd> files) : m_wait(std::make_shared<file_wait>()) {
-        m_wait->files = std::move(files);
-        wait_thread::instance().add(m_wait);
-    }
-    listed_wait(const listed_wait&) = delete;
-    listed_wait& operator=(const listed_wait&) = delete;
-    ~listed_wait() { wait_thread::instance().remove(m_wait); }
-
-    covey::event& is_over() const noexcept { return m_wait->is_over; }
-
-private:
-    const std::shared_ptr<file_wait> m_wait;
-};
-
 /// A pipe has no MSG_NOSIGNAL.
 ssize_t write_without_signal(int file, std::string_view bytes) {
     sigset_t broken_pipe, before;
@@ -151,8 +136,12 @@ void turn_on(const descriptor& socket, int level, int option) {
 }  // namespace
 
 covey::task<void> wait_until_ready(std::vector<pollfd> files) {
-    const listed_wait wait(std::move(files));
-    co_await wait.is_over().wait();
+    const auto wait = std::make_shared<file_wait>();
+    wait->files = std::move(files);
+    wait_thread::instance().add(wait);
+    const auto unlist = [&wait](file_wait*) { wait_thread::instance().remove(wait); };
+    const std::unique_ptr<file_wait, decltype(unlist)> listed(wait.get(), unlist);
+    co_await wait->is_over.wait();
 }
 
 covey::task<void> wait_until_ready(int file, short events) { return wait_until_ready(std::vector<pollfd>{{file, events, 0}}); }
@@ -212,6 +201,22 @@ covey::task<descriptor> accept_next(const descriptor* listener) {
         descriptor accepted = accept_now(*listener);
         if (accepted) co_return accepted;
         co_await wait_until_ready(listener->get(), POLLIN);
+    }
+}
+
+covey::task<void> accept_all(const descriptor* listener, std::atomic<std::size_t>* count, std::size_t max_count,
+                             std::function<void(descriptor)> take) {
+    for (;;) {
+        try {
+            while (*count < max_count) {
+                descriptor client = co_await accept_next(listener);
+                ++*count;
+                take(std::move(client));
+            }
+        } catch (const std::system_error&) {
+            // There may be a descriptor soon. A request to stop ends the pause.
+        }
+        co_await covey::schedule_after(std::chrono::milliseconds(50));
     }
 }
 

@@ -6,6 +6,7 @@
 #include <covey/core/endpoint.hpp>
 #include <covey/task/task.hpp>
 
+#include <atomic>
 #include <optional>
 #include <thread>
 
@@ -30,6 +31,9 @@ covey::endpoint local_endpoint(const descriptor& socket);
 /// Returns an empty descriptor if no connection waits.
 descriptor accept_now(const descriptor& listener);
 covey::task<descriptor> accept_next(const descriptor* listener);
+/// Adds each connection to `*count` and gives it to `take`, which subtracts it later. Beyond `max_count`, they wait in the kernel's queue.
+covey::task<void> accept_all(const descriptor* listener, std::atomic<std::size_t>* count, std::size_t max_count,
+                             std::function<void(descriptor)> take);
 /// Returns an empty descriptor if the connection fails.
 covey::task<descriptor> connect_to(covey::endpoint other);
 

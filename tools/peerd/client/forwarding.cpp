@@ -3,8 +3,6 @@
 #include <peerd/client/requests.hpp>
 #include <peerd/remote/machines.hpp>
 
-#include <covey/task/schedule.hpp>
-
 #include <thread>
 
 namespace peerd::client {
@@ -16,30 +14,15 @@ class port_forwarder {
 public:
     port_forwarder(observer& looking, const channel_finder& finder, descriptor listener, std::uint16_t port)
         : m_looking(looking), m_finder(finder), m_listener(std::move(listener)), m_port(port), m_calls(looking.self().root_context()) {
-        m_calls.spawn(accept_all());
+        constexpr std::size_t max_connections = 256;
+        const auto take = [this](descriptor client) { m_calls.spawn(carry(std::move(client))); };
+        m_calls.spawn(accept_all(&m_listener, &m_connections, max_connections, take));
     }
     port_forwarder(const port_forwarder&) = delete;
     port_forwarder& operator=(const port_forwarder&) = delete;
     ~port_forwarder() { close_scope(m_looking.self(), m_calls); }
 
 private:
-    /// Further clients wait in the kernel's queue.
-    covey::task<void> accept_all() {
-        constexpr std::size_t max_connections = 256;
-        for (;;) {
-            try {
-                while (m_connections < max_connections) {
-                    descriptor client = co_await accept_next(&m_listener);
-                    ++m_connections;
-                    m_calls.spawn(carry(std::move(client)));
-                }
-            } catch (const std::system_error&) {
-                // There may be a descriptor soon. A request to stop ends the pause.
-            }
-            co_await covey::schedule_after(std::chrono::milliseconds(50));
-        }
-    }
-
     covey::task<void> carry(descriptor client) {
         bool is_open = false;
         try {
@@ -62,7 +45,7 @@ private:
     const channel_finder& m_finder;
     const descriptor m_listener;
     const std::uint16_t m_port;
-    std::size_t m_connections = 0;
+    std::atomic<std::size_t> m_connections{0};
     std::string m_last_failure;
     covey::scope m_calls;
 };
