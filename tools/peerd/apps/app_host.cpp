@@ -192,10 +192,9 @@ covey::task<void> check_volume_fit(record_store& records, const std::string& nam
     std::uint32_t best = 0, all = 0;
     for (const covey::member& each : daemons) {
         if (each.state() != covey::member_state::alive) continue;
-        const covey::call_options there = covey::on(each.id(), {.deadline = std::chrono::seconds(5)});
         std::uint32_t places = 0;
         try {
-            places = co_await covey::remote(there, count_idle_places, spec, wanted);
+            places = co_await covey::remote(covey::on(each.id(), {.deadline = 5s}), count_idle_places, spec, wanted);
         } catch (const std::exception&) {
             co_return;  // it may have the room
         }

@@ -78,7 +78,7 @@ covey::task<replica_logs> tell_replica_logs(covey::context& ctx, std::string nam
     const std::string app = who.own(name), prefix = std::string(app_job_prefix) + app + ":";
     check_record_name(app);
     replica_logs logs;
-    const auto read = [&] {
+    co_await covey::blocking([&] {
         for (const auto& own : log_folders(log_directory(jobs.options()), prefix))
             logs[who.shown(own.filename() / covey::util::to_hex(jobs.records().id()))] = read_log_end(own);
         if (std::vector<log_piece> access = access_logs.read_end(app); !access.empty())
@@ -86,8 +86,7 @@ covey::task<replica_logs> tell_replica_logs(covey::context& ctx, std::string nam
         for (const auto& replica : log_folders(jobs.options().directory + "/kept-logs", prefix)) {
             for (const auto& copy : log_folders(replica, "")) logs[who.shown(replica.filename() / copy.filename())] = read_log_end(copy);
         }
-    };
-    co_await covey::blocking(read);
+    });
     co_return logs;
 }
 

@@ -37,9 +37,7 @@ covey::task<std::set<std::string>> ask_for_held_jobs(std::vector<covey::member> 
     std::set<std::string> held;
     for (const covey::member& each : members) {
         if (daemon_id_of(each) == 0 || !each.is_live()) continue;
-        const auto daemon = covey::on(each.id(), {.deadline = std::chrono::seconds(5)});
-        const std::vector<std::string> ids = co_await covey::remote(daemon, tell_held_jobs);
-        held.insert(ids.begin(), ids.end());
+        held.insert_range(co_await covey::remote(covey::on(each.id(), {.deadline = std::chrono::seconds(5)}), tell_held_jobs));
     }
     co_return held;
 }

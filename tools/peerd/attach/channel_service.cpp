@@ -286,14 +286,12 @@ covey::stream<channel_item> open_channel(covey::context& ctx, channel_request re
     std::shared_ptr<channel_table> table = peer_services().get<channel_table>();
     channel_opening opening{who, ctx.caller(), std::move(request), state_service<job_host>()};
     const std::shared_ptr<channel_end> end = co_await opening.open();
-    channel_item first{channel_item::type::absent};
     if (!end) {
-        co_yield std::move(first);
+        co_yield channel_item{channel_item::type::absent};
         co_return;
     }
     const listed_channel listed(std::move(table), ctx.caller(), end);
-    first = {channel_item::type::opened, listed.number(), std::move(opening.note)};
-    co_yield std::move(first);
+    co_yield channel_item{channel_item::type::opened, listed.number(), std::move(opening.note)};
     while (std::optional<channel_item> next = co_await end->read()) co_yield std::move(*next);
 }
 
@@ -302,7 +300,7 @@ covey::stream<channel_item> open_lasting_channel(covey::context& ctx, channel_re
     const channel_table::key whole_key(ctx.caller(), key);
     std::shared_ptr<channel_table> table = peer_services().get<channel_table>();
     std::shared_ptr<channel_end> connection;
-    channel_item first{channel_item::type::absent};
+    std::string note;
     if (timeout_s == 0) {
         if (const std::shared_ptr<lasting_channel> known = table->find_lasting(whole_key)) connection = known->connect();
     } else {
@@ -317,17 +315,15 @@ covey::stream<channel_item> open_lasting_channel(covey::context& ctx, channel_re
                 throw std::runtime_error("a channel with that key is open");
             const std::chrono::seconds timeout = std::min(std::chrono::seconds(timeout_s), max_reconnect_timeout);
             peer_services().spawn(keep_lasting_channel(table, whole_key, std::move(request), timeout));
-            first.text = std::move(opening.note);
+            note = std::move(opening.note);
         }
     }
     if (!connection) {
-        co_yield std::move(first);
+        co_yield channel_item{channel_item::type::absent};
         co_return;
     }
     const listed_channel listed(std::move(table), ctx.caller(), connection);
-    first.kind = channel_item::type::opened;
-    first.number = listed.number();
-    co_yield std::move(first);
+    co_yield channel_item{channel_item::type::opened, listed.number(), std::move(note)};
     while (std::optional<channel_item> next = co_await connection->read()) co_yield std::move(*next);
 }
 

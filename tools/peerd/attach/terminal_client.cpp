@@ -101,10 +101,8 @@ public:
     covey::task<void> write(channel_item item) override {
         if (item.kind == channel_item::type::exited) m_end = item;
         if (item.kind != channel_item::type::data && item.kind != channel_item::type::errors) co_return;
-        const auto print = [&item] {
-            return write_shared(item.kind == channel_item::type::data ? STDOUT_FILENO : STDERR_FILENO, item.text);
-        };
-        if (!co_await covey::blocking(print)) throw std::runtime_error("cannot write the output");
+        const int file = item.kind == channel_item::type::data ? STDOUT_FILENO : STDERR_FILENO;
+        if (!co_await covey::blocking([&] { return write_shared(file, item.text); })) throw std::runtime_error("cannot write the output");
     }
 
 private:

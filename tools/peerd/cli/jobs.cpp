@@ -21,19 +21,15 @@ using namespace std::chrono_literals;
 /// On the one thread of an observer, as all that print together. Gives whether the machine knew of that job.
 covey::task<bool> print_log(covey::member from, std::string job, bool follows, log_printer& to) {
     bool is_known = false;
-    std::string why;
     try {
         covey::stream<happening> all = covey::remote_stream(covey::on(from.id()), tell_log, job, follows);
-        for (;;) {
-            const std::optional<happening> next = co_await all.next();
-            if (!next) break;
+        while (const std::optional<happening> next = co_await all.next()) {
             is_known = true;
             to.print(next->peer, next->kind == happening::what::error_output, next->text);
         }
     } catch (const std::exception& e) {
-        why = words_of(e);
+        tell_user(from.name(), ": ", words_of(e));
     }
-    if (!why.empty()) tell_user(from.name(), ": ", why);
     co_return is_known;
 }
 
@@ -46,8 +42,7 @@ covey::task<bool> print_logs_of(std::vector<covey::member> machines, std::string
         is_known = std::find(known.begin(), known.end(), true) != known.end();
     } else {
         for (const covey::member& m : machines) {
-            const bool is_known_there = co_await print_log(m, job, follows, to);
-            is_known = is_known || is_known_there;
+            if (co_await print_log(m, job, follows, to)) is_known = true;
         }
     }
     co_return is_known;

@@ -26,9 +26,8 @@ private:
     covey::task<void> carry(descriptor client) {
         bool is_open = false;
         try {
-            covey::task<std::unique_ptr<remote_channel>> opening = m_finder.open(
+            std::unique_ptr<remote_channel> channel = co_await m_finder.open(
                 {.kind = m_port != 0 ? channel_request::type::port : channel_request::type::app, .number = m_port != 0 ? m_port : 1U});
-            std::unique_ptr<remote_channel> channel = co_await std::move(opening);
             if (!channel) throw std::runtime_error("it does not run at the moment");
             is_open = true;
             const std::string& warning = channel->opened.text;

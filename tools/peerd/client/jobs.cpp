@@ -33,9 +33,7 @@ covey::task<std::optional<std::string>> read_direct_log(std::vector<covey::membe
     std::map<std::pair<std::uint32_t, happening::what>, std::string> unfinished;
     for (const covey::member& each : machines) {
         covey::stream<happening> all = covey::remote_stream(covey::on(each.id()), tell_log, id, false);
-        for (;;) {
-            const std::optional<happening> next = co_await all.next();
-            if (!next) break;
+        while (const std::optional<happening> next = co_await all.next()) {
             std::string& rest = unfinished[{next->peer, next->kind}].append(next->text);
             const std::size_t whole = rest.rfind('\n') + 1;
             text.append(rest, 0, whole);

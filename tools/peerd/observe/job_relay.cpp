@@ -139,10 +139,8 @@ void job_relay::end_idle_inspections() {
 covey::task<daemon_report> describe_host(covey::context& ctx) {
     launcher_reports& offers = relay_here().offers();
     const caller who = caller_of(ctx);
-    const auto describe = [&offers, &who, with_logs = who.is_user || offers.may_deploy(ctx)] {
-        return describe_jobs(offers, who, with_logs);
-    };
-    co_return co_await covey::blocking(describe);
+    const bool with_logs = who.is_user || offers.may_deploy(ctx);
+    co_return co_await covey::blocking([&] { return describe_jobs(offers, who, with_logs); });
 }
 
 covey::task<mesh_sample> inspect_job(covey::context& ctx, std::string job) {

@@ -42,13 +42,11 @@ bool accepts_connections(const covey::endpoint& loopback) {
 }
 
 covey::task<std::optional<daemon_report>> try_describe_host(covey::peer_id daemon) {
-    std::optional<daemon_report> report;
     try {
-        report = co_await covey::remote(covey::on(daemon, {.deadline = 3s}), describe_host);
+        co_return co_await covey::remote(covey::on(daemon, {.deadline = 3s}), describe_host);
     } catch (const std::exception&) {
-        // It is gone or busy.
+        co_return std::nullopt;  // it is gone or busy
     }
-    co_return report;
 }
 
 void add_hosted_jobs(job_census& census, observer& client, const covey::mesh::view& seen) {

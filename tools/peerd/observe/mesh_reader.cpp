@@ -69,13 +69,11 @@ covey::task<member_news> ask_for_all(covey::peer& self, covey::peer_id who, bool
 
 /// Nothing: it did not answer.
 covey::task<std::optional<member_news>> ask(covey::peer& self, covey::peer_id who, bool has_actors, bool has_metrics, bool is_user) {
-    std::optional<member_news> news;
     try {
-        news = co_await covey::timeout(ask_for_all(self, who, has_actors, has_metrics, is_user), news_limit);
+        co_return co_await covey::timeout(ask_for_all(self, who, has_actors, has_metrics, is_user), news_limit);
     } catch (const std::exception&) {
-        // It goes, or is busy: then its last answer stands.
+        co_return std::nullopt;  // it goes, or is busy: then its last answer stands
     }
-    co_return news;
 }
 
 bool can_be_asked(const covey::member& m) { return m.role() != covey::member_role::observer && m.state() == covey::member_state::alive; }

@@ -94,7 +94,7 @@ covey::task<replica_logs> tell_job_log_end(covey::context& ctx, std::string id, 
     check_job_id(id);
     const job_service& jobs = state_service<job_service>();
     replica_logs logs;
-    const auto read = [&] {
+    co_await covey::blocking([&] {
         std::error_code missing;
         if (const std::filesystem::path own = log_directory(jobs.options()) + "/" + id; std::filesystem::exists(own, missing))
             logs[covey::util::to_hex(jobs.records().id())] = read_last_lines(own, min_segment);
@@ -102,8 +102,7 @@ covey::task<replica_logs> tell_job_log_end(covey::context& ctx, std::string id, 
             if (logs.size() > max_copies) break;
             logs[copy.path().filename()] = read_last_lines(copy.path(), min_segment);
         }
-    };
-    co_await covey::blocking(read);
+    });
     co_return logs;
 }
 

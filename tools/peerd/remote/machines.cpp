@@ -223,8 +223,7 @@ private:
             why = words_of(e);
         }
         for (unsigned i = 0; i < on.count; ++i) {
-            happening lost{happening::what::ended, on.first + i, happening::lost_status, why};
-            if (!has_ended[i]) co_await m_news.push(std::move(lost));
+            if (!has_ended[i]) co_await m_news.push({happening::what::ended, on.first + i, happening::lost_status, why});
         }
         m_placement.note_end(on.id, was_idle);
     }
@@ -276,8 +275,7 @@ private:
             if (m_is_ending) continue;
             std::vector<machine> chosen = m_placement.spread(*m_looking.self().mesh_view(), current_demand().demand.waiting, next_number);
             for (machine& m : chosen) {
-                happening added{happening::what::added, m.first, 0, m.name};
-                co_await m_news.push(std::move(added));
+                co_await m_news.push({happening::what::added, m.first, 0, m.name});
                 m_pauses->add(m.id);
                 report_processes_to(m.id);
                 m_calls.spawn(follow(std::move(m)));

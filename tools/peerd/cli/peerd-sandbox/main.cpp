@@ -92,11 +92,8 @@ std::vector<std::pair<std::string, std::string>> uploads_of(sandbox_request& req
 }
 
 covey::task<void> copy_output(covey::stream<std::string> pieces, int fd) {
-    for (;;) {
-        const std::optional<std::string> piece = co_await pieces.next();
-        if (!piece) break;
-        const auto write = [&] { return covey::util::write_all(fd, covey::as_bytes_view(*piece)) ? 0 : errno; };
-        const int error = co_await covey::blocking(write);
+    while (const std::optional<std::string> piece = co_await pieces.next()) {
+        const int error = co_await covey::blocking([&] { return covey::util::write_all(fd, covey::as_bytes_view(*piece)) ? 0 : errno; });
         if (error != 0) throw std::system_error(error, std::generic_category(), "cannot write the output");
     }
 }
@@ -113,10 +110,9 @@ std::string read_input(const std::atomic<bool>& has_ended) {
 }
 
 covey::task<void> copy_input(covey::process to, const std::atomic<bool>* has_ended) {
-    const auto next = [has_ended] { return read_input(*has_ended); };
     try {
         for (bool is_open = true; is_open;) {
-            std::string piece = co_await covey::blocking(next);
+            std::string piece = co_await covey::blocking([has_ended] { return read_input(*has_ended); });
             if (piece.empty()) break;
             is_open = co_await to.write(std::move(piece));
         }
