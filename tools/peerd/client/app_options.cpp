@@ -5,6 +5,7 @@
 #include <peerd/common/text.hpp>
 
 #include <algorithm>
+#include <ranges>
 
 namespace peerd {
 
@@ -156,9 +157,7 @@ void carry_volumes(setting_carrier& carry, job_settings& now, const job_settings
 }
 
 void carry_exclusions(setting_carrier& carry, app_options& options, const replica_settings& before) {
-    std::vector<std::string> patterns;
-    patterns.reserve(before.excluded.size());
-    for (const auto& [position, each] : before.excluded) patterns.push_back(each);
+    const auto patterns = std::ranges::to<std::vector>(std::views::values(before.excluded));
     carry.entries("--exclude", options.job.bundle.excluded, patterns, whole_text);
     std::map<std::uint64_t, std::string>& stored = options.job.spec.settings.replica.excluded;
     for (const std::string& each : options.job.bundle.excluded) stored.emplace(stored.size(), each);

@@ -8,6 +8,7 @@
 #include <nlohmann/json.hpp>
 
 #include <algorithm>
+#include <ranges>
 #include <utility>
 
 namespace peerd {
@@ -22,10 +23,7 @@ std::vector<const Entry*> latest_of(const job_parts& parts, std::vector<Entry> j
         for (const Entry& each : report.*list) by_time.emplace(each.at_ms, &each);
     }
     while (by_time.size() > max_size) by_time.erase(by_time.begin());
-    std::vector<const Entry*> all;
-    all.reserve(by_time.size());
-    for (const auto& [at_ms, each] : by_time) all.push_back(each);
-    return all;
+    return std::ranges::to<std::vector>(std::views::values(by_time));
 }
 
 }  // namespace

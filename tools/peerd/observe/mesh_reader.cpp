@@ -9,6 +9,7 @@
 
 #include <algorithm>
 #include <exception>
+#include <ranges>
 #include <stdexcept>
 
 namespace peerd {
@@ -114,12 +115,9 @@ void call_failures::add(const std::vector<failed_call>& calls) {
 }
 
 std::vector<failed_call> call_failures::latest() const {
-    std::multimap<std::int64_t, const failed_call*, std::greater<>> by_time;
-    for (const auto& [function, each] : m_by_function) by_time.emplace(each.at_ms, &each);
-    std::vector<failed_call> all;
-    all.reserve(by_time.size());
-    for (const auto& [at_ms, each] : by_time) all.push_back(*each);
-    return all;
+    std::multimap<std::int64_t, failed_call, std::greater<>> by_time;
+    for (const auto& [function, each] : m_by_function) by_time.emplace(each.at_ms, each);
+    return std::ranges::to<std::vector>(std::views::values(by_time));
 }
 
 nlohmann::json call_failures::to_json() const {

@@ -12,6 +12,7 @@
 #include <cstdio>
 #include <ctime>
 #include <map>
+#include <ranges>
 #include <tuple>
 
 namespace peerd {
@@ -99,10 +100,7 @@ by_job entries_of(const by_job& objects, const char* list) {
 by_job sorted_by(const char* number, const by_job& entries) {
     std::multimap<double, by_job::value_type> order;
     for (const auto& each : entries) order.emplace(-each.second->at(number).get<double>(), each);
-    by_job all;
-    all.reserve(order.size());
-    for (const auto& [key, each] : order) all.push_back(each);
-    return all;
+    return std::ranges::to<by_job>(std::views::values(order));
 }
 
 by_job sorted_members(const by_job& meshes, const std::string& sort) {

@@ -5,6 +5,7 @@
 #include <nlohmann/json.hpp>
 
 #include <exception>
+#include <ranges>
 #include <utility>
 
 namespace peerd {
@@ -119,9 +120,7 @@ watch::text watch::open_volumes() {
 std::set<std::string> watch::opened_jobs() {
     const std::lock_guard lock(m_mutex);
     std::erase_if(m_opened, [now = clock::now()](const auto& each) { return each.second < now; });
-    std::set<std::string> ids;
-    for (const auto& each : m_opened) ids.insert(each.first);
-    return ids;
+    return std::ranges::to<std::set<std::string>>(std::views::keys(m_opened));
 }
 
 void watch::run(const std::future<void>& ending) {
@@ -177,8 +176,7 @@ void watch::start_reads(const std::vector<covey::member>& daemons) {
     if (!m_has_records) return;
     const std::shared_ptr<observer> client = m_reader.client();
     if (m_records.is_due()) {
-        std::set<std::string> shown;
-        for (const auto& each : m_jobs) shown.insert(each.first);
+        const auto shown = std::ranges::to<std::set<std::string>>(std::views::keys(m_jobs));
         m_records.start(
             [this, client, daemons, shown, opened = opened_jobs()] { return m_records_reader.read(*client, daemons, shown, opened); });
     }
