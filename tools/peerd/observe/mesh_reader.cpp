@@ -9,6 +9,7 @@
 
 #include <algorithm>
 #include <exception>
+#include <ranges>
 #include <stdexcept>
 
 namespace peerd {
@@ -69,13 +70,11 @@ covey::task<member_news> ask_for_all(covey::peer& self, covey::peer_id who, bool
 
 /// Nothing: it did not answer.
 covey::task<std::optional<member_news>> ask(covey::peer& self, covey::peer_id who, bool has_actors, bool has_metrics, bool is_user) {
-    std::optional<member_news> news;
     try {
-        news = co_await covey::timeout(ask_for_all(self, who, has_actors, has_metrics, is_user), news_limit);
+        co_return co_await covey::timeout(ask_for_all(self, who, has_actors, has_metrics, is_user), news_limit);
     } catch (const std::exception&) {
-        // It goes, or is busy: then its last answer stands.
+        co_return std::nullopt;  // it goes, or is busy: then its last answer stands
     }
-    co_return news;
 }
 
 bool can_be_asked(const covey::member& m) { return m.role() != covey::member_role::observer && m.state() == covey::member_state::alive; }
@@ -116,12 +115,9 @@ void call_failures::add(const std::vector<failed_call>& calls) {
 }
 
 std::vector<failed_call> call_failures::latest() const {
-    std::multimap<std::int64_t, const failed_call*, std::greater<>> by_time;
-    for (const auto& [function, each] : m_by_function) by_time.emplace(each.at_ms, &each);
-    std::vector<failed_call> all;
-    all.reserve(by_time.size());
-    for (const auto& [at_ms, each] : by_time) all.push_back(*each);
-    return all;
+    std::multimap<std::int64_t, failed_call, std::greater<>> by_time;
+    for (const auto& [function, each] : m_by_function) by_time.emplace(each.at_ms, each);
+    return std::ranges::to<std::vector>(std::views::values(by_time));
 }
 
 nlohmann::json call_failures::to_json() const {
