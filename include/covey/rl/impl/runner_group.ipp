@@ -43,8 +43,7 @@ task<void> runner_group::stop() {
     std::vector<async_mutex::guard> locks;
     locks.reserve(size());
     for (shard& each : m_shards) {
-        async_mutex::guard lock = co_await each.mutex.lock();
-        locks.push_back(std::move(lock));
+        locks.push_back(co_await each.mutex.lock());
         each.held.reset();
     }
     co_await m_pool.stop();
@@ -93,8 +92,7 @@ task<runner_group::version> runner_group::latest() {
 
 task<runner_reply> runner_group::attempt(shard* target, runner_request request) {
     if (!target->held) {
-        actor_pool<runner>::reservation reserved = co_await m_pool.acquire();
-        target->held.emplace(std::move(reserved));
+        target->held.emplace(co_await m_pool.acquire());
         target->is_current = false;
     }
     request.first_environment = target->first;
@@ -105,9 +103,8 @@ task<runner_reply> runner_group::attempt(shard* target, runner_request request) 
     // A local runner occupies this thread, so requests to other peers go first.
     const task_context& here = co_await get_context();
     if (target->held->instance().where() == service_host::of(here).calls().self()) co_await schedule();
-    task<runner_reply> running = target->held->instance().call<&runner::run>(std::as_const(request));
     try {
-        runner_reply reply = co_await std::move(running);
+        runner_reply reply = co_await target->held->instance().call<&runner::run>(std::as_const(request));
         if (!reply.fetch_error.empty()) throw error(errc::link_lost, "a runner could not fetch the policy: " + reply.fetch_error);
         co_return reply;
     } catch (const stopped&) {

@@ -3,6 +3,7 @@
 
 #include <covey/group/cpu_group.hpp>
 #include <covey/storage/error.hpp>
+#include <covey/wire/codec.hpp>
 
 #include <array>
 #include <cstdint>
@@ -10,6 +11,13 @@
 #include <vector>
 
 namespace covey::train::detail {
+
+template <class T>
+std::string encode_text(const T& value) {
+    byte_buffer encoded;
+    wire::encode(encoded, value);
+    return std::string(as_text(encoded.view()));
+}
 
 /// Returns the text of rank `root` on every rank.
 inline task<std::string> broadcast_text(const cpu_group* group, std::string text, std::size_t root) {

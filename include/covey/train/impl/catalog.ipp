@@ -10,10 +10,9 @@
 namespace covey::train::detail {
 
 COVEY_INLINE task<std::optional<writer_id>> read_marker(storage::store root, std::uint64_t generation) {
-    const std::string key = generation_key(generation);
     std::optional<storage::bytes> marker;
     try {
-        marker = co_await root.get(key);
+        marker = co_await root.get(generation_key(generation));
     } catch (const storage::corrupt&) {
         co_return std::nullopt;
     }
@@ -26,9 +25,8 @@ COVEY_INLINE void catalog::throw_taken_over() const {
 }
 
 COVEY_INLINE task<std::optional<manifest>> catalog::newest() const {
-    const std::vector<checkpoint_folder> folders = co_await list_folders(m_root);
     std::optional<manifest> found;
-    for (const checkpoint_folder& folder : folders) {
+    for (const checkpoint_folder& folder : co_await list_folders(m_root)) {
         if (!folder.is_complete) continue;
         try {
             const std::shared_ptr<checkpoint_reader> reader = co_await checkpoint_reader::open(m_root, folder.name);
@@ -64,8 +62,7 @@ COVEY_INLINE task<std::uint64_t> catalog::claim(writer_id owner) {
 
 COVEY_INLINE task<void> catalog::check_ownership() const {
     const std::vector<std::string> markers = co_await m_root.list("generation-");
-    if (std::any_of(markers.begin(), markers.end(), [this](const std::string& key) { return generation_of(key) > m_generation; }))
-        throw_taken_over();
+    if (std::ranges::any_of(markers, [this](const std::string& key) { return generation_of(key) > m_generation; })) throw_taken_over();
 }
 
 COVEY_INLINE task<void> catalog::publish(std::string name, manifest contents) {
@@ -76,8 +73,7 @@ COVEY_INLINE task<void> catalog::publish(std::string name, manifest contents) {
         wire::encode(encoded, *ranked);
         co_await m_root.put(name + "/ranking", encoded.view());
     }
-    const std::string key = name + "/manifest";
-    co_await m_root.put(key, encode_manifest(contents));
+    co_await m_root.put(name + "/manifest", encode_manifest(contents));
     m_scores[name] = {contents.score, ranked};
     // A later generation that this check misses will see the new checkpoint, so it cannot be reading one that is pruned below.
     co_await check_ownership();
@@ -102,10 +98,8 @@ COVEY_INLINE task<void> catalog::prune() {
     std::vector<checkpoint_folder> folders = co_await list_folders(m_root);
     std::erase_if(folders, [this](const checkpoint_folder& each) { return generation_of(each.name + "/") > m_generation; });
     for (checkpoint_folder& folder : folders) co_await read_score(&folder);
-    const std::vector<checkpoint_folder> expired = select_expired(std::move(folders), m_keep);
-    for (const checkpoint_folder& folder : expired) {
-        const std::string manifest_key = folder.name + "/manifest";
-        co_await m_root.remove(manifest_key);  // first, so that a crash leaves an incomplete checkpoint and not a damaged one
+    for (const checkpoint_folder& folder : select_expired(std::move(folders), m_keep)) {
+        co_await m_root.remove(folder.name + "/manifest");  // first, so that a crash leaves an incomplete checkpoint and not a damaged one
         for (const std::string& key : folder.keys) co_await m_root.remove(key);
         m_scores.erase(folder.name);
         m_damaged.erase(folder.name);

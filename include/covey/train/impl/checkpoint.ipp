@@ -30,20 +30,18 @@ COVEY_INLINE task<std::vector<checkpoint_folder>> list_folders(storage::store ro
 }
 
 COVEY_INLINE task<std::optional<ranking>> read_ranking(storage::store root, std::string name) {
-    const std::string key = name + "/ranking";
     std::optional<storage::bytes> bytes;
     try {
-        bytes = co_await root.get(key);
+        bytes = co_await root.get(name + "/ranking");
     } catch (const storage::corrupt&) {
         co_return std::nullopt;
     }
-    std::optional<ranking> found;
     try {
-        if (bytes) found = wire::decode<ranking>(*bytes);
+        if (bytes) co_return wire::decode<ranking>(*bytes);
     } catch (const error&) {
         // It counts as absent.
     }
-    co_return found;
+    co_return std::nullopt;
 }
 
 COVEY_INLINE task<std::shared_ptr<checkpoint_reader>> checkpoint_reader::open(storage::store root, std::string name) {
@@ -127,9 +125,8 @@ COVEY_INLINE task<std::vector<std::byte>> saved_checkpoint::read(saved_checkpoin
 }
 
 COVEY_INLINE task<std::vector<saved_checkpoint>> list_checkpoints(storage::store from) {
-    const std::vector<detail::checkpoint_folder> folders = co_await detail::list_folders(from);
     std::vector<saved_checkpoint> complete;
-    for (const detail::checkpoint_folder& folder : folders) {
+    for (const detail::checkpoint_folder& folder : co_await detail::list_folders(from)) {
         if (!folder.is_complete) continue;
         try {
             complete.emplace_back(co_await detail::checkpoint_reader::open(from, folder.name));

@@ -80,8 +80,7 @@ COVEY_INLINE task<void> checkpoint_writer::restore(saved_checkpoint* found, std:
         std::string name = i < folders.size() ? folders[i].name : std::string();
         name = co_await broadcast_text(&m_group, std::move(name), 0);
         if (name.empty()) break;
-        std::string damage = co_await verify(name, found);
-        damage = co_await first_text(&m_group, std::move(damage));
+        std::string damage = co_await first_text(&m_group, co_await verify(name, found));
         if (damage.empty()) co_return;
         m_catalog.mark_damaged(name);
         damaged->push_back(std::move(damage));
@@ -189,10 +188,7 @@ COVEY_INLINE task<void> checkpoint_writer::publish(std::string name, manifest co
 COVEY_INLINE task<void> checkpoint_writer::write(blobs mine, manifest contents) {
     const std::string name = checkpoint_name(m_generation, ++m_saves);
     co_await succeed_together(&m_group, in_io(write_blobs(name, &mine)));
-    byte_buffer encoded;
-    wire::encode(encoded, mine.index);
-    std::string index(as_text(encoded.view()));
-    std::vector<std::string> all = co_await gather_texts(&m_group, std::move(index));
+    std::vector<std::string> all = co_await gather_texts(&m_group, encode_text(mine.index));
     co_await succeed_together(&m_group, in_io(publish(name, std::move(contents), std::move(all))));
 }
 

@@ -9,13 +9,6 @@
 
 namespace covey::train::detail {
 
-template <class T>
-std::string encode_text(const T& value) {
-    byte_buffer encoded;
-    wire::encode(encoded, value);
-    return std::string(as_text(encoded.view()));
-}
-
 using step_map = std::map<std::string, std::vector<std::int64_t>, std::less<>>;
 
 /// Removes the values whose steps are in `taken`, and adds the steps of the others to it.
@@ -55,12 +48,10 @@ COVEY_INLINE task<void> rank_metrics::exchange(const cpu_group* group, metrics* 
     }
     step_map taken;
     if (group->rank() == 0) take_new_steps(own, taken);
-    std::string text = encode_text(taken);
-    text = co_await broadcast_text(group, std::move(text), 0);
+    const std::string text = co_await broadcast_text(group, encode_text(taken), 0);
     taken = wire::decode<step_map>(as_bytes_view(text));
     take_new_steps(own, taken);
-    text = encode_text(own);
-    const std::vector<std::string> by_rank = co_await gather_texts(group, std::move(text));
+    const std::vector<std::string> by_rank = co_await gather_texts(group, encode_text(own));
 
     std::multimap<std::int64_t, forwarded_value> by_step;
     for (const std::string& encoded : by_rank) {

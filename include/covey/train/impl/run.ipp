@@ -105,8 +105,7 @@ inline task<packed> run_rank(team& mine, job what) {  // NOLINT(cppcoreguideline
     packed result;
     std::exception_ptr failure;
     try {
-        auto first = co_await when_any(std::move(watchdog), run_function(&state, &what));
-        result = std::get<1>(std::move(first));  // the watchdog ends only by throwing
+        result = std::get<1>(co_await when_any(std::move(watchdog), run_function(&state, &what)));  // the watchdog ends only by throwing
     } catch (...) {
         failure = std::current_exception();
     }

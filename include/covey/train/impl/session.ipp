@@ -54,9 +54,7 @@ COVEY_INLINE task<saved_checkpoint> session::restore() {
     if (m_state->writer == nullptr) co_return found;
     co_await watch(m_state->writer->restore(&found, &m_state->damaged), "restore");
     if (rank() != 0) co_return found;
-    bool is_resumed = static_cast<bool>(found);
-    if (!is_resumed) is_resumed = co_await m_state->writer->has_own_metrics();
-    if (is_resumed) m_state->recorder.allow_rewind();
+    if (found || co_await m_state->writer->has_own_metrics()) m_state->recorder.allow_rewind();
     for (const std::string& damage : damaged()) {
         static_cast<void>(std::fprintf(stderr, "covey: skipped a damaged checkpoint: %s\n", damage.c_str()));
     }
