@@ -253,12 +253,12 @@ private:
         }
     }
 
-    /// Deletes old checkpoints, and lets the driver notice changes of the membership.
+    /// Deletes the checkpoints that were replaced, and lets the driver notice changes of the membership.
     task<void> maintain() {
         for (;;) {
             co_await schedule_after(maintenance_interval);
             m_shared->wake.set();
-            co_await collect_garbage(m_shared);
+            co_await remove_checkpoints(m_shared->checkpoints(false), m_shared->take_garbage());
         }
     }
 

@@ -12,6 +12,7 @@
 
 namespace covey::tune::detail {
 
+/// What cannot be deleted is left to `sweep_checkpoints`.
 inline task<void> remove_checkpoints(std::string location, std::vector<std::string> keys) {
     if (keys.empty()) co_return;
     const storage::store from = storage::store::open(location);
@@ -22,11 +23,6 @@ inline task<void> remove_checkpoints(std::string location, std::vector<std::stri
             // It only takes space.
         }
     }
-}
-
-/// Deletes the checkpoints that were replaced. What cannot be deleted is left to `sweep_checkpoints`.
-inline task<void> collect_garbage(std::shared_ptr<coordinator> shared) {
-    co_await remove_checkpoints(shared->checkpoints(false), shared->take_garbage());
 }
 
 /// Deletes all checkpoints that no trial refers to, such as those of a process that died before its commit. No trial may be running.

@@ -16,6 +16,7 @@
 #include <condition_variable>
 #include <map>
 #include <mutex>
+#include <stop_token>
 #include <thread>
 
 namespace covey::tune::detail {
@@ -77,19 +78,7 @@ inline task<outcome> timeout_or_abandon(task<outcome> call, duration limit) {
 /// Warns of attempts that outlast their timeout. It has its own thread, because they may block all others. Thread-safe.
 class watchdog {
 public:
-    explicit watchdog(duration limit) : m_limit(limit), m_thread([this] { run(); }) {}
-
-    ~watchdog() {
-        {
-            const std::lock_guard lock(m_mutex);
-            m_is_ending = true;
-        }
-        m_wake.notify_one();
-        m_thread.join();
-    }
-
-    watchdog(const watchdog&) = delete;
-    watchdog& operator=(const watchdog&) = delete;
+    explicit watchdog(duration limit) : m_limit(limit), m_thread([this](const std::stop_token& stop) { run(stop); }) {}
 
     void add(const attempt_id& attempt) {
         const std::lock_guard lock(m_mutex);
@@ -107,9 +96,9 @@ private:
         std::chrono::steady_clock::time_point start;
     };
 
-    void run() {
+    void run(const std::stop_token& stop) {
         std::unique_lock lock(m_mutex);
-        while (!m_wake.wait_for(lock, std::chrono::milliseconds(500), [this] { return m_is_ending; })) {
+        while (!m_wake.wait_for(lock, stop, std::chrono::milliseconds(500), [&stop] { return stop.stop_requested(); })) {
             if (m_attempts.empty()) continue;
             const watched oldest = m_attempts.begin()->second;
             if (std::chrono::steady_clock::now() - oldest.start - warning_delay < m_limit) continue;
@@ -120,10 +109,9 @@ private:
 
     duration m_limit;
     std::mutex m_mutex;
-    std::condition_variable m_wake;
+    std::condition_variable_any m_wake;
     std::map<std::uint64_t, watched> m_attempts;  // by launch, so the oldest is first
-    bool m_is_ending = false;
-    std::thread m_thread;
+    std::jthread m_thread;
 };
 
 }  // namespace covey::tune::detail

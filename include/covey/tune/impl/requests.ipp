@@ -49,10 +49,7 @@ task<void> serve_folder(std::uint64_t run, attempt_id attempt, std::string folde
     shared->with_study([&](study& state) { state.set_folder(attempt, std::move(folder)); });
 }
 
-task<std::string> serve_preamble(std::uint64_t run) {
-    const std::shared_ptr<coordinator> shared = study_registry::find(co_await get_context(), run);
-    co_return shared->preamble();
-}
+task<std::string> serve_preamble(std::uint64_t run) { co_return study_registry::find(co_await get_context(), run)->preamble(); }
 
 task<std::int64_t> serve_earliest_end(std::uint64_t run) {
     const std::shared_ptr<coordinator> shared = study_registry::find(co_await get_context(), run);

@@ -176,10 +176,8 @@ private:
                 m_stop_at = *m_pruned_at + time_to_end_after_burst;
             }
             if (!m_pruned_at) co_await send_reports();
-            for (std::size_t left = m_reader.take_marked_reports(); left != 0; --left) {
-                std::string answer(1, m_pruned_at ? '0' : '1');
-                co_await m_process->write(std::move(answer));
-            }
+            for (std::size_t left = m_reader.take_marked_reports(); left != 0; --left)
+                co_await m_process->write(std::string(1, m_pruned_at ? '0' : '1'));
             if (m_reader.is_idle() && !m_is_output_over) co_return release_command();
             if (m_is_output_over || clock::now() < m_stop_at) continue;
             if (!m_reports.empty() && !m_spec.has_dialog) m_warnings.insert(buffering);
@@ -304,18 +302,13 @@ private:
         if (m_spec.has_dialog && !m_reader.has_returned()) fail("exited before its function returned");
         if (m_pruned_at && m_reports.size() > 1) m_warnings.insert(buffering);
         m_reader.finish();
-        co_await watch_host(record_last_samples());
+        co_await watch_host(shield(blocking([this] { record_samples(); })));
         std::vector<double> values = last_values();
         for (const measurement& each : m_reports) co_await send(each);
         refuse_blanks();
         const trial_ending ending{.last = values.front(), .is_returned = m_reader.is_returned(0)};
-        const std::optional<double> result = co_await judge(ending);
-        values.front() = result.value();
+        values.front() = (co_await judge(ending)).value();
         co_return values;
-    }
-
-    task<void> record_last_samples() {
-        co_await shield(blocking([this] { record_samples(); }));
     }
 
     task<void> check_status() {
@@ -372,7 +365,7 @@ private:
         trial_result found;
         const auto decide = [&] {
             try {
-                found = conclude_trial(*m_folder, m_spec, m_plan.goal, ending);
+                found = trial_judge(*m_folder, m_spec, m_plan.goal, ending).decide();
             } catch (const std::system_error& e) {
                 found.problem = std::string("has ended, but ") + e.what();
             }

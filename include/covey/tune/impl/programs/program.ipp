@@ -230,8 +230,7 @@ static program edited(program copy, const Edit& edit) {
 program program::with_parameter(std::string name, distribution range) const {
     detail::check_parameter(name, range);
     const bool is_reserved = name == "trial" || name == "seed" || name == "folder" || name == "origin";
-    const auto is_same = [&name](const parameter& each) { return each.name == name; };
-    detail::require_of_program(!is_reserved && std::none_of(m_spec.space.begin(), m_spec.space.end(), is_same),
+    detail::require_of_program(!is_reserved && std::ranges::count(m_spec.space, name, &parameter::name) == 0,
                                "{" + name + "} already has a meaning; give the parameter another name");
     return edited(*this, [&](auto& to) { to.space.push_back({std::move(name), std::move(range)}); });
 }

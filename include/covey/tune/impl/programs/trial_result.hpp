@@ -40,6 +40,7 @@ public:
     trial_judge(const trial_folder& folder, const program_spec& spec, direction goal, const trial_ending& ending) noexcept
         : m_folder(folder), m_spec(spec), m_goal(goal), m_ending(ending), m_is_open(!ending.is_returned && spec.metrics.size() == 1) {}
 
+    /// Links the chosen checkpoint, and deletes those beyond `kept_checkpoints`. Blocks, and throws std::system_error.
     trial_result decide() const {
         if (has_step_marker(m_spec.checkpoints)) return with_numbered_checkpoints();
         if (!m_spec.checkpoints.empty()) return with_one_model();
@@ -108,11 +109,6 @@ private:
     const trial_ending& m_ending;
     bool m_is_open;  // the result may be that of any step
 };
-
-/// Links the chosen checkpoint, and deletes those beyond `kept_checkpoints`. Blocks, and throws std::system_error.
-inline trial_result conclude_trial(const trial_folder& folder, const program_spec& spec, direction goal, const trial_ending& ending) {
-    return trial_judge(folder, spec, goal, ending).decide();
-}
 
 /// Returns the value of the last step of the latest attempt that has any.
 inline std::optional<double> last_value_in(const trial_folder& folder, direction goal) {

@@ -52,8 +52,7 @@ public:
                     m_parameters.push_back(&used);
             }
         }
-        std::sort(m_ranked.begin(), m_ranked.end(),
-                  [this](const trial_record* a, const trial_record* b) { return rank_of(*a) < rank_of(*b); });
+        std::ranges::sort(m_ranked, {}, [this](const trial_record* each) { return rank_of(*each); });
     }
 
     std::string write() && {

@@ -62,8 +62,7 @@ results results::load(const std::string& study, const std::string& folder) {
 }
 
 std::size_t results::count(trial_state state) const noexcept {
-    const auto matches = [state](const trial_record& each) { return each.state == state; };
-    return static_cast<std::size_t>(std::count_if(m_trials.begin(), m_trials.end(), matches));
+    return static_cast<std::size_t>(std::ranges::count(m_trials, state, &trial_record::state));
 }
 
 bool results::competes(const trial_record& trial) const {

@@ -29,15 +29,13 @@ constexpr focus on_optimum{4, 1.75, 0.3, 8};
 /// The good trials must cover a front, so they count more equally, and the kernels do not shrink as far.
 constexpr focus on_front{1, 1, 1.5, 24};
 
-bool is_before(const coordinate& a, std::uint64_t parameter) noexcept { return a.parameter < parameter; }
-
 const coordinate* find_in(const point& in, std::uint64_t parameter) noexcept {
-    const auto found = std::lower_bound(in.begin(), in.end(), parameter, is_before);
+    const auto found = std::ranges::lower_bound(in, parameter, {}, &coordinate::parameter);
     return found != in.end() && found->parameter == parameter ? &*found : nullptr;
 }
 
 void set_in(point& in, const coordinate& value) {
-    const auto found = std::lower_bound(in.begin(), in.end(), value.parameter, is_before);
+    const auto found = std::ranges::lower_bound(in, value.parameter, {}, &coordinate::parameter);
     if (found != in.end() && found->parameter == value.parameter) {
         *found = value;
     } else {
