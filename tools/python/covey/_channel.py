@@ -13,7 +13,7 @@ from typing import Any
 
 from . import _native
 from ._protocol import CANCEL, INTERRUPT, PRINTED, WARNING
-from ._running import Interrupted
+from ._running import Interrupted, raise_in_thread
 
 HAS_LINKS, HAS_PRINTER, IS_FROM_SCRIPT, REPORTS_START, ENDS_BATCH, IS_SHARED = 1, 2, 4, 8, 16, 32
 INTERRUPT_SIGNAL = signal.SIGRTMIN + 2  # says that there is something to read
@@ -40,12 +40,6 @@ class Job:
             head
         )
         self.data = data
-
-
-def _raise_in_thread(thread: int, kind: type[BaseException] | None) -> None:
-    import ctypes
-
-    ctypes.pythonapi.PyThreadState_SetAsyncExc(ctypes.c_ulong(thread), None if kind is None else ctypes.py_object(kind))
 
 
 def receive(connection: socket.socket, size: int, start: bytes = b"") -> bytes:
@@ -139,7 +133,7 @@ class Channel:
             with self._thread_lock:
                 job.thread = None
                 if job.is_interrupted:
-                    _raise_in_thread(thread, None)
+                    raise_in_thread(thread, None)
 
     def _cancel(self, number: int, interrupts: bool) -> None:
         job = self.unfinished.get(number)
@@ -150,7 +144,7 @@ class Channel:
             if job.task is not None and not was_cancelled:
                 job.task.get_loop().call_soon_threadsafe(job.task.cancel)
             elif interrupts and job.thread is not None:
-                _raise_in_thread(job.thread, Interrupted)
+                raise_in_thread(job.thread, Interrupted)
 
     def _on_signal(self, *arguments: Any) -> None:
         job = self.on_main

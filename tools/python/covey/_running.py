@@ -18,6 +18,12 @@ class Interrupted(BaseException):
     """Raised in a function or method that is cancelled, has reached its time limit, or whose process is stopping."""
 
 
+def raise_in_thread(thread: int, kind: type[BaseException] | None) -> None:
+    import ctypes
+
+    ctypes.pythonapi.PyThreadState_SetAsyncExc(ctypes.c_ulong(thread), None if kind is None else ctypes.py_object(kind))
+
+
 def pickle_exception(exception: BaseException, dump: Callable[[Any], Data], load: Callable[[Data], Any]) -> Data | None:
     """Returns the first form that arrives with the same type and text, or else the first that arrives with that type."""
     arriving: list[Data] = []

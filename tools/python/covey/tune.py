@@ -86,9 +86,3 @@ def load(study: _Path, space: Mapping[str, Range] | None = None) -> Study:
     from ._tune.command import load_study
 
     return load_study(os.fspath(study), space or {})
-
-
-def _run_trial() -> None:
-    from ._tune.server import serve
-
-    serve()

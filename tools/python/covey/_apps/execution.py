@@ -11,7 +11,7 @@ from concurrent.futures import wait
 from typing import Any
 
 from .._control import warn
-from .._running import Interrupted, cancel_other_tasks
+from .._running import Interrupted, cancel_other_tasks, raise_in_thread
 from .threads import start_thread
 from .work import Work
 
@@ -103,9 +103,7 @@ class Execution:
             elif self._is_inside and self.is_on_main:
                 signal.pthread_kill(self._thread, CANCEL_SIGNAL)
             elif self._is_inside:
-                import ctypes
-
-                ctypes.pythonapi.PyThreadState_SetAsyncExc(ctypes.c_ulong(self._thread), ctypes.py_object(Interrupted))
+                raise_in_thread(self._thread, Interrupted)
 
     def on_signal(self) -> None:
         if self.is_interrupted and self._is_inside:

@@ -42,11 +42,6 @@ def _fetch(keys: tuple[str, ...], title: str) -> Any:
     return pickle.loads(data)
 
 
-def _fetch_entry(key: str) -> Entry:
-    entry: Entry = _fetch((key,), "its values")
-    return entry
-
-
 def reseed() -> None:
     """Replicas that run side by side must not draw the same numbers."""
     _generators.reseed_libraries()
@@ -60,7 +55,7 @@ class Received:
 
     def __init__(self, first: str) -> None:
         self.first, self.function, self.has_siblings = first, None, False
-        self._entry_of = functools.lru_cache(8)(_fetch_entry)
+        self._entry_of = functools.lru_cache(8)(lambda key: _fetch((key,), "its values"))
         self._mutex, self._thread, self._key = threading.Lock(), threading.local(), ""
         self._imported: dict[Place, Any] = {}
         self._applied: dict[Place, tuple[str, ...]] = {}

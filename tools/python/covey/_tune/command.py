@@ -7,7 +7,7 @@ import pickle
 import subprocess
 import sys
 from collections.abc import Callable, Mapping, Sequence
-from typing import IO, Any
+from typing import Any
 
 from .. import _environment
 from .._launch import inherited_environment
@@ -24,8 +24,8 @@ _INTERPRETER = 'python=$1; shift; [ -x "$python" ] || python=python3; exec "$pyt
 _TRIAL = """\
 import os, pickle, sys
 sys.path[:1] = [os.path.join(sys.argv[1], each) for each in pickle.load(sys.stdin.buffer)]
-from covey.tune import _run_trial
-_run_trial()"""
+from covey._tune.server import serve
+serve()"""
 
 
 def _trial_command(space: Mapping[str, Range], interpreter: str) -> list[str]:
@@ -54,8 +54,9 @@ def _exchange(command: list[str], blocks: Sequence[bytes]) -> tuple[int, bytes]:
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, env=variables, start_new_session=True) as study:
         assert study.stdin is not None and study.stdout is not None
         try:
-            for each in blocks:
-                _send(study.stdin, len(each).to_bytes(8, sys.byteorder) + each)
+            with contextlib.suppress(BrokenPipeError):  # it has refused its options
+                study.stdin.writelines(len(each).to_bytes(8, sys.byteorder) + each for each in blocks)
+                study.stdin.flush()
             output = study.stdout.read()
             return study.wait(), output
         finally:
@@ -63,12 +64,6 @@ def _exchange(command: list[str], blocks: Sequence[bytes]) -> tuple[int, bytes]:
                 study.stdin.close()
             study.stdout.read()
             study.wait()
-
-
-def _send(pipe: IO[bytes], data: bytes) -> None:
-    with contextlib.suppress(BrokenPipeError):  # it has refused its options
-        pipe.write(data)
-        pipe.flush()
 
 
 def _call(words: list[str], blocks: Sequence[bytes] = ()) -> Any:
