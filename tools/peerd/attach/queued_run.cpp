@@ -212,7 +212,8 @@ int run_attached_main(observer& looking, const job_record& submitted, job_option
     pthread_sigmask(SIG_UNBLOCK, &heeded, nullptr);
     const std::optional<job_record> ended = held.wait(time_to_end);
     if (!ended) std::fprintf(stderr, "peerd: the output of job %s may be incomplete; see `peerd logs`\n", held.id().c_str());
-    if (!ended || !workers.was_ended_there()) return code;
+    if (!ended) return code != 0 ? code : 1;
+    if (!workers.was_ended_there()) return code;
     print_end_of_job(*ended);
     return ended->exit_code != 0 ? ended->exit_code : code;
 }

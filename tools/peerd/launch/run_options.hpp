@@ -28,7 +28,7 @@ inline constexpr std::array<run_option, 10> run_options{{
     {"-n,--peers", "N", "Number of processes (default with --address: one per machine)", &job_options::peers},
     {.names = "--ranks",
      .value_name = "N|MIN:MAX",
-     .help = "Start so many copies of any program as torchrun does, and restart all when one fails",
+     .help = "Start so many copies of any program as torchrun does; they fail and restart together",
      .text = &job_options::ranks},
     {"--threads", "N", "Threads per process (default: COVEY_THREADS, else the CPUs divided evenly)", &job_options::threads},
     {"--ready-limit", "S", "Seconds to wait for the main process to listen", &job_options::ready_limit_s, 1, 3600},

@@ -73,7 +73,10 @@ class Future(concurrent.futures.Future[T]):
         if exception is None:
             return value  # type: ignore[no-any-return]
         if isinstance(exception, SystemExit):
-            print(f"covey: warning: a task has called sys.exit({exception.code!r}), which now ends its caller", file=sys.stderr)
+            cause = f"covey: a task has called sys.exit({exception.code!r}), which now ends its caller"
+            if not exception.code:  # the caller has not done its work
+                raise SystemExit(cause) from exception
+            print(cause, file=sys.stderr)
         try:
             raise exception
         finally:
