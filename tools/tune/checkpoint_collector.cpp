@@ -66,14 +66,13 @@ task<std::optional<checkpoint_listing>> list_best(covey::context& call, std::str
 // NOLINTNEXTLINE(cppcoreguidelines-avoid-reference-coroutine-parameters): a context outlives its call
 task<std::string> read_piece(covey::context& call, std::string file, std::int64_t offset) {
     require_member(call);
-    const auto read = [&] {
+    co_return co_await covey::blocking([&] {
         std::ifstream in(file, std::ios::binary);
         std::string piece(piece_size, '\0');
         if (!in.seekg(offset) || in.read(piece.data(), std::ssize(piece)).bad()) throw std::runtime_error("cannot read " + file);
         piece.resize(static_cast<std::size_t>(in.gcount()));
         return piece;
-    };
-    co_return co_await covey::blocking(read);
+    });
 }
 
 namespace {

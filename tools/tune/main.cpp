@@ -86,11 +86,10 @@ covey::task<int> run_study(covey::peer* self, const arguments* given) {
     study_files files{std::string(study.how.report), !study.what.spec().checkpoints.empty()};
     checkpoint_collector collector(self, &study);
     const covey::tune::results found = co_await collector.run();
-    const auto write_files = [&] {
+    co_await covey::blocking([&] {
         if (files.report.empty()) files.report = write_default_report(study.folder, found);
         if (!given->value_of("csv").empty()) write_output(*given, "csv", found.csv());
-    };
-    co_await covey::blocking(write_files);
+    });
     const std::size_t winner = found.best().number;
     if (files.has_checkpoints) files.winners = co_await collector.finish(&found);
     if (found.directions().size() == 1 && !files.winners.empty() && link_best(study.folder, files.winners.at(winner)))

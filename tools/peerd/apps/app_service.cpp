@@ -438,15 +438,14 @@ covey::task<void> app_service::synchronize(bool is_forced) {
         apps = decode_catalog(read.records, m_catalog);
         sealed = co_await read_secrets(served_versions(apps));
     }
-    const auto decide = [&] {
+    co_await covey::blocking([&] {
         if (read.status != record_status::done) return continue_without_records();
         adopt(std::move(apps), read.records, std::move(sealed));
         keys = publish_keys(read.records);
         request = {control_scheduled(read.records, status), {}, {}, status.term};
         const std::lock_guard lock(m_mutex);
         concluded = conclusions();
-    };
-    co_await covey::blocking(decide);
+    });
     if (!request.writes.empty()) {
         const record_result written = co_await m_records.execute_here(request);
         if (written.status == record_status::conflict) m_setup.records_changed.set();

@@ -189,15 +189,14 @@ covey::task<void> replica_host::add_files(const job_spec& spec, launch_options& 
         lock.lock();
         if (each->report.is_local) m_workspaces[key] = launch.folder;
     };
-    const auto prepare = [&] {
+    co_await covey::blocking([&] {
         open();
         if (!own.is_read_only || launch.folder->is_in_host_folder()) return;
         if (own.rollout.value_or(0) != 0 && launch.has_main) launch.log(read_only_advice);
         // Without a mount, the files lose their write modes, and so would their copies.
         if (!launch.within && !launching::is_full_root() && !launch.folder->has_fixed_path())
             launch.within = make_mount_namespace(launch.folder->path(), {}, mount_privilege::user);
-    };
-    co_await covey::blocking(prepare);
+    });
     if (own.is_read_only) {
         launch.read_only_except.emplace();
         for (const auto& [path, name] : spec.settings.volumes) launch.read_only_except->push_back(path);

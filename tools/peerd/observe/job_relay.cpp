@@ -77,15 +77,14 @@ daemon_report describe_jobs(launcher_reports& offers, const caller& who, bool wi
 /// Returns f(reader), which may block.
 template <class F>
 covey::task<std::invoke_result_t<F, mesh_reader&>> inspect(std::string job, F f) {
-    const auto read = [&job, &f, &relay = relay_here()] {
+    co_return co_await covey::blocking([&job, &f, &relay = relay_here()] {
         const std::shared_ptr<job_relay::inspection> found = relay.inspection_of(job);
         const std::unique_lock lock(found->in_use, 3s);
         if (!lock) throw std::runtime_error("the job's peers are slow to answer");
         auto result = f(found->reader);
         found->last_used = std::chrono::steady_clock::now();
         return result;
-    };
-    co_return co_await covey::blocking(read);
+    });
 }
 
 }  // namespace

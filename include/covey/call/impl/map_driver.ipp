@@ -136,9 +136,7 @@ private:
         const task_context& here = co_await get_context();
         if (m_options.is_guarded()) order.first_attempt = guard(*sent, here);
         stream<std::vector<range_outcome>> reports = send_range(std::move(order));
-        for (;;) {
-            std::optional<std::vector<range_outcome>> report = co_await reports.next();
-            if (!report) co_return;
+        while (std::optional<std::vector<range_outcome>> report = co_await reports.next()) {
             std::size_t finished = 0;
             for (range_outcome& each : *report) {
                 if (each.failure) {

@@ -104,9 +104,7 @@ private:
 
     task<void> forward(range_order order) {
         stream<std::vector<range_outcome>> reports = send_range(std::move(order));
-        for (;;) {
-            std::optional<std::vector<range_outcome>> report = co_await reports.next();
-            if (!report) co_return;
+        while (std::optional<std::vector<range_outcome>> report = co_await reports.next()) {
             for (range_outcome& each : *report) add(std::move(each));
         }
     }

@@ -54,11 +54,10 @@ public:
         const async_mutex::guard turn = co_await self->m_busy.lock();
         folder_listing listed;
         local_changes changes;
-        const std::function<void()> look = [&] {
+        co_await blocking([&] {
             listed = list_folder(self->m_folder.get());
             changes = find_changes(listed, self->m_stamps, self->m_path);
-        };
-        co_await blocking(look);
+        });
         if (!listed.left_out.empty())
             throw error(errc::bad_argument, "cannot commit " + listed.left_out.begin()->first + ": " + listed.left_out.begin()->second);
         const base_finder base_of = [&self](const std::string& path) { return find_file(self->m_base, path); };
@@ -163,15 +162,14 @@ private:
     task<void> update(const file_set* version) {
         const file_set& wanted = version != nullptr ? *version : m_store.files();
         update_plan plan;
-        const std::function<void()> prepare = [&] {
+        co_await blocking([&] {
             plan = plan_update(wanted);
             std::vector<std::string> touched = plan.removed;
             for (const auto& each : plan.written) touched.push_back(each.first);
             for (const std::string& each : touched) keep_folders_of(each, wanted, plan);
             for (const std::string& each : plan.removed) remove_entry(each);
             complete_files(plan.written, std::time(nullptr) - 3);
-        };
-        co_await blocking(prepare);
+        });
         std::exception_ptr failure;
         try {
             co_await download_files(&m_store, &plan.written, m_folder.get(), {}, &m_progress);

@@ -37,14 +37,13 @@ inline task<std::vector<std::uint8_t>> copy_ranges(object_id id, std::vector<byt
     }
     const std::shared_ptr<const spilled_content> spilled = object != nullptr ? object->only_on_disk() : nullptr;
     if (spilled != nullptr && spilled->sector_checksums != nullptr) {
-        auto read = [&] {
+        co_await blocking([&] {
             for (const byte_extent& each : ranges) {
                 std::vector<std::uint8_t> some = spilled->bytes->read_range(each.offset, each.size, *spilled->sector_checksums);
                 if (bytes.empty()) bytes.swap(some);
                 bytes.insert(bytes.end(), some.begin(), some.end());
             }
-        };
-        co_await blocking(read);
+        });
         co_return bytes;
     }
     bytes.reserve(total);

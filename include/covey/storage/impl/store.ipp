@@ -74,11 +74,10 @@ struct openssl_thread_guard {
 /// Calls one of the functions above with `blocking`. The task owns the arguments.
 template <class Result, auto Operation, class... Arguments>
 task<Result> run(Arguments... arguments) {
-    const auto call = [&] {
+    co_return co_await blocking([&] {
         const openssl_thread_guard guard;
         return static_cast<Result>(Operation(arguments...));
-    };
-    co_return co_await blocking(call);
+    });
 }
 
 }  // namespace
@@ -96,7 +95,7 @@ task<bool> appender::run(bytes_view value, std::string fence) {
         throw storage_error("cannot append to " + m_prefix + m_key +
                             ": an earlier append has failed or is still running, or the appender was moved");
     const std::shared_ptr<backend> target = std::move(m_backend);
-    const auto call = [&] {
+    const bool is_before = co_await blocking([&] {
         const openssl_thread_guard guard;
         const bytes record = detail::make_record(m_size, value);
         const std::size_t first = detail::first_write_size(record);
@@ -104,8 +103,7 @@ task<bool> appender::run(bytes_view value, std::string fence) {
         if (first != record.size()) target->append(m_prefix + m_key, m_size + first, bytes_view(record).subspan(first));
         m_size += record.size();
         return fence.empty() || !target->exists(fence);
-    };
-    const bool is_before = co_await blocking(call);
+    });
     m_backend = target;
     co_return is_before;
 }

@@ -347,13 +347,12 @@ task<results> drive_study(const options how, std::unique_ptr<launcher> starts) {
     service_host& host = service_host::of(co_await get_context());
     const std::uint64_t run = host.calls().env().random();
     const std::string report(how.report);
-    const auto open = [&] {
+    const std::shared_ptr<coordinator> shared = co_await blocking([&] {
         if (!report.empty()) check_report_path(report, how.study);
         auto opened = std::make_shared<coordinator>(how, run, starts->description);
         if (starts->on_open) starts->on_open(opened->id());
         return opened;
-    };
-    const std::shared_ptr<coordinator> shared = co_await blocking(open);
+    });
     host.get<study_registry>()->add(run, shared);
 
     const std::size_t earlier_trials = shared->with_study([](const study& state) { return state.size(); });
@@ -389,11 +388,10 @@ task<results> drive_study(const options how, std::unique_ptr<launcher> starts) {
     shared->rethrow_failure();
     shared->with_study([&](const study& state) { explain_end(how, state, earlier_trials); });
     results found;
-    const auto conclude = [&] {
+    co_await blocking([&] {
         found = shared->to_results();
         if (!report.empty()) write_report(report, found);
-    };
-    co_await blocking(conclude);
+    });
     co_return found;
 }
 

@@ -90,10 +90,9 @@ public:
         if (!m_nearby.empty()) co_await blocking(use_nearby);
         if (wanted.empty()) co_return;
         const storage::bytes chunk = co_await m_volume.read_chunk(wanted[0].piece->chunk, wanted[0].file->item->first);
-        const std::function<void()> write = [&] {
+        co_await blocking([&] {
             for (const placement& each : wanted) write_piece(at, each, piece_in(chunk, *each.piece));
-        };
-        co_await blocking(write);
+        });
     }
 
     /// Folders come last, because a new entry changes their time, and needs their permission.

@@ -163,15 +163,14 @@ task<bool> volume_store::publish(const file_changes* changes, const std::functio
     const version_note note{now.count(), m_writer.by, changes->size() - changes->count("")};
     byte_buffer encoded;
     std::optional<manifest> whole;
-    const std::function<void()> encode = [&] {
+    co_await blocking([&] {
         encoded = manifest::encode_delta(*changes, m_writer, note);
         const bool may_be_delta = edit == nullptr && !changes->contains("");
         if (may_be_delta && m_delta_cost + cost_of_delta(encoded) < m_whole_bytes) return;
         whole.emplace(m_latest).apply(*changes, m_writer, note, m_version + 1);
         if (edit != nullptr) (*edit)(*whole);
         encoded = whole->encode();
-    };
-    co_await blocking(encode);
+    });
     if (!co_await m_store.create(numbered_key(version_prefix, m_version + 1), encoded.view())) co_return false;
     ++m_version;
     m_delta_cost = whole ? 0 : m_delta_cost + cost_of_delta(encoded);
@@ -230,10 +229,9 @@ task<void> volume_store::register_user() const {
 
 task<storage::bytes> volume_store::read_chunk(chunk_name name, std::string path) const {
     std::optional<storage::bytes> data = co_await m_store.get(chunk_key(name));
-    const std::function<void()> verify = [&] {
+    co_await blocking([&] {
         if (data && digest_of(*data) != name.hash) data.reset();
-    };
-    co_await blocking(verify);
+    });
     if (data) co_return std::move(*data);
     volume_store now(m_store);
     co_await now.refresh();

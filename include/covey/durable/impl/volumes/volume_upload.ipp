@@ -75,7 +75,7 @@ public:
         storage::bytes data;
         chunk_name name{{}, m_volume.latest().epoch};
         std::uint64_t bytes = 0;
-        const std::function<void()> read = [&] {
+        co_await blocking([&] {
             std::map<digest, std::uint32_t> offsets;
             std::vector<file_piece*> added;
             for (const range& each : m_chunks[index]) {
@@ -84,8 +84,7 @@ public:
             }
             if (!added.empty()) name.hash = offsets.size() == 1 ? added[0]->contents : digest_of(data);
             for (file_piece* const each : added) each->chunk = name;
-        };
-        co_await blocking(read);
+        });
         bool is_new = false;
         if (!data.empty()) is_new = co_await m_volume.write_chunk(name, data);
         if (is_new) m_progress.add_stored(data.size());
@@ -228,27 +227,25 @@ task<void> volume_upload::stage() {
         file_entry* entry;
     };
     std::vector<edit> edits;
-    const std::function<void()> find_edits = [&] {
+    co_await blocking([&] {
         for (const auto& [path, change] : m_local) {
             std::optional<file_entry>& entry = m_staged.emplace_hint(m_staged.end(), path, change.entry)->second;
             if (entry && entry->kind == entry_kind::file && change.size >= edit_bytes && m_volume.files().contains(path))
                 edits.push_back({&path, &change, &*entry});
         }
-    };
-    co_await blocking(find_edits);
+    });
     const std::function<task<void>(std::size_t)> match = [&](std::size_t i) {
         return plan.match_file(edits[i].path, edits[i].change, edits[i].entry);
     };
     co_await run_in_parallel(edits.size(), &match);
-    const std::function<void()> make_plan = [&] {
+    co_await blocking([&] {
         auto change = m_local.begin();
         for (auto& [path, entry] : m_staged) {
             const local_change& local = (change++)->second;
             if (entry && entry->kind == entry_kind::file) plan.add_file(path, local, *entry);
         }
         plan.finish();
-    };
-    co_await blocking(make_plan);
+    });
     const std::function<task<void>(std::size_t)> store = [&plan](std::size_t index) { return plan.store_chunk(index); };
     co_await run_in_parallel(plan.chunk_count(), &store);
     plan.complete_holes();

@@ -41,12 +41,11 @@ task<void> discarding(task<std::string> work) { co_await std::move(work); }
 task<void> upload_file(actor<sandbox_actor> there, std::string local_path, std::string path) {
     descriptor file;
     struct stat status{};
-    const auto open = [&] {
+    co_await blocking([&] {
         file = descriptor(::open(local_path.c_str(), O_RDONLY | O_CLOEXEC | O_NONBLOCK));
         if (!file || ::fstat(file.get(), &status) != 0) fail_transfer("upload", local_path, std::generic_category().message(errno));
         if (!S_ISREG(status.st_mode)) fail_transfer("upload", local_path, "not a regular file");
-    };
-    co_await blocking(open);
+    });
     const file_transfer transfer{action::write_file, (status.st_mode & S_IXUSR) != 0 ? executable_mode : plain_mode,
                                  static_cast<std::uint64_t>(status.st_size)};
     const std::shared_ptr<link> running = co_await start_inside(there, transfer_of(path), true, transfer);

@@ -74,7 +74,7 @@ task<std::shared_ptr<box>> box::create(image description, box_settings settings)
         co_await blocking([&] { self->m_cgroup = create_sandbox_cgroup(settings); });
         const prepared_image prepared = co_await await_image(std::move(description));
         self->m_user = unused_user();
-        const auto plan = [&] {
+        child_order runtime = co_await blocking([&] {
             if (const std::string obstacle = settings.runtime.empty() ? launching::bubblewrap_obstacle() : ""; !obstacle.empty())
                 throw sandbox_error("cannot create a sandbox: " + obstacle);
             self->m_inside = sandbox_request(prepared, settings, self->m_user);
@@ -82,8 +82,7 @@ task<std::shared_ptr<box>> box::create(image description, box_settings settings)
             child_order made = runtime_order(self->m_inside, settings);
             made.holds.push_back(hold);
             return made;
-        };
-        child_order runtime = co_await blocking(plan);
+        });
         co_await on_io_thread(self->start(std::move(runtime), settings));
         co_return self;
     } catch (const std::system_error& cause) {

@@ -111,7 +111,7 @@ private:
     }
 
     task<void> prepare() {
-        const auto open = [this] {
+        co_await blocking([this] {
             const std::vector<std::string> inputs = locate_origin(m_plan);
             m_folder.emplace(m_spec.folder, identity(), m_spec.checkpoints, m_plan.goal);
             for (std::size_t i = 0; i < inputs.size(); ++i) link_input(m_folder->path() / m_spec.inputs[i], inputs[i]);
@@ -121,8 +121,7 @@ private:
             m_command = fill_command(
                 m_plan, inputs,
                 {{"trial", std::to_string(m_trial.number())}, {"seed", std::to_string(m_trial.seed() >> 33)}, {"folder", path()}});
-        };
-        co_await blocking(open);
+        });
         m_copy_time = clock::now() - m_start;
         m_start = clock::now();
     }

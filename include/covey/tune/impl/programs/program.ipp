@@ -202,14 +202,13 @@ task<results> study_program(options how, std::shared_ptr<const program> what, re
     how.find_appended = true;  // these probes run no command
     std::optional<writer_lock> lock;
     launcher starts;
-    const auto prepare = [&] {
+    co_await blocking([&] {
         const auto plan = std::make_shared<program_plan>(plan_of(how, *what));
         lock.emplace(plan->spec.folder, "folder");
         plan->origin_identity = origin_identity(*plan);
         starts = launcher_of(plan, std::move(observer));
         starts.description = description_of(how, *what, *plan);
-    };
-    co_await blocking(prepare);
+    });
     co_return co_await run_study(how, std::move(starts));
 }
 
