@@ -116,9 +116,8 @@ std::vector<covey::member> check_machine_removal(const record_store& records, co
 covey::task<std::string> end_work_of(job_service& service, std::string user, std::string by) {
     record_store& records = service.records();
     const std::string own = with_owner(user, "");
-    const std::string schedules = std::string(schedules_prefix) + own, jobs = active_jobs_prefix + own;
     std::size_t schedule_count = 0, job_count = 0;
-    record_map found = co_await records.list(schedules);
+    record_map found = co_await records.list(std::string(schedules_prefix) + own);
     for (const auto& each : found) {
         co_await erase_schedule(records, each.first.substr(schedules_prefix.size()));
         ++schedule_count;
@@ -129,7 +128,7 @@ covey::task<std::string> end_work_of(job_service& service, std::string user, std
     const app_catalog apps = decode_catalog(read.records);
     for (const auto& each : apps) co_await erase_app(records, each.first);
     co_await refresh_daemons(records);
-    found = co_await records.list(jobs);
+    found = co_await records.list(active_jobs_prefix + own);
     for (const auto& each : found) {
         std::string id = each.first.substr(std::string_view(active_jobs_prefix).size());
         if (is_batch_id(id)) continue;
@@ -203,10 +202,7 @@ covey::task<void> account_service::refresh(bool is_forced) {
     const record_map records = co_await m_records.list(prefix);
     co_await covey::blocking([&] { apply(records); });
     std::erase_if(m_founders, [&](const auto& each) { return records.contains(prefix + each.first); });
-    for (const auto& each : m_founders) {
-        const std::string key = prefix + each.first;
-        co_await m_records.put(key, 0, encode_account({each.second, {}, wall_clock_ms()}));
-    }
+    for (const auto& [name, role] : m_founders) co_await m_records.put(prefix + name, 0, encode_account({role, {}, wall_clock_ms()}));
     if (m_founders.empty()) m_next_read = steady_ms() + 10s;
 }
 
@@ -235,9 +231,8 @@ covey::task<account_table> list_accounts(covey::context& ctx) {
 
 covey::task<bool> lacks_account(covey::context& ctx, std::string name) {
     require_submitter(ctx);
-    const std::string prefix = accounts_prefix;
-    const record_map records = co_await state_service<record_store>().list(prefix);
-    const auto found = records.find(prefix + name);
+    const record_map records = co_await state_service<record_store>().list(accounts_prefix);
+    const auto found = records.find(accounts_prefix + name);
     co_return found == records.end() ? !records.empty() : decode_account(found->second.value).is_removed();
 }
 
@@ -262,9 +257,7 @@ covey::task<std::vector<std::string>> remove_account(covey::context& ctx, std::s
     const std::vector<covey::member> daemons = check_machine_removal(records, name);
     if (std::ranges::any_of(daemons, [&records](const covey::member& each) { return each.id() == records.self().id(); }))
         throw_failure(failure_code::conflict, "a machine cannot remove itself", "ask another with --address");
-    record_changes changes;
-    changes[key] = encode_account(removed);
-    co_await overwrite_records(records, changes);
+    co_await overwrite_records(records, {{key, encode_account(removed)}});
     audit(who, "account remove", name);
     // It can read the record only while the others still accept it.
     char has_failed = 0;

@@ -155,8 +155,7 @@ covey::task<nlohmann::json> function_service::read_and_run(int client) {
                  {{"is_failure", request["kind"] == "failure"}, {"text", request["text"].substr(0, 4000)}});
         co_return nlohmann::json();
     }
-    const std::string app = with_owner(owner_in(replica), request["app"]);
-    co_return co_await m_calls.use(app, &request);
+    co_return co_await m_calls.use(with_owner(owner_in(replica), request["app"]), &request);
 }
 
 covey::task<nlohmann::json> function_service::order_volumes(std::string replica, volume_action action) {

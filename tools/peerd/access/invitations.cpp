@@ -190,10 +190,7 @@ covey::task<std::string> make_invitation(covey::context& ctx, invited what, std:
         throw_failure(failure_code::bad_argument, "unknown kind of invitation");
     std::string text = own_issuer().invite(what, person, lifetime_s).text();
     co_await state_service<account_service>().refresh(true);
-    if (what != invited::machine) {
-        const std::string key = accounts_prefix + person;
-        check_new_holder(co_await records.get(key), person, what);
-    }
+    if (what != invited::machine) check_new_holder(co_await records.get(accounts_prefix + person), person, what);
     audit(who, "invite", person, role_for(what));
     co_return text;
 }
@@ -219,11 +216,9 @@ covey::task<credentials> redeem_invitation(covey::context& ctx, std::string mach
         if (known.records.contains(key) && known.records[key].value == certificate_hash(made.certificate)) break;
         if (known.records.contains(key)) throw_failure(failure_code::auth_failed, "this invitation has been used", "ask for a new one");
         if (attempt == max_attempts) throw_failure(failure_code::timed_out, "the record store did not confirm the invitation", "try again");
-        const record_request request = plan_redemption(std::move(known.records), key, *terms, made);
-        co_await records.execute(request);
+        co_await records.execute(plan_redemption(std::move(known.records), key, *terms, made));
     }
-    const caller who{made.name, false};
-    audit(who, machine.empty() ? "login" : "join", made.name, role_for(terms->what));
+    audit({made.name, false}, machine.empty() ? "login" : "join", made.name, role_for(terms->what));
     try {
         co_await renew_spare_logins(records);
     } catch (const std::exception&) {

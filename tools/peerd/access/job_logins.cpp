@@ -144,8 +144,8 @@ covey::task<credentials> job_logins::login_for(std::string secret) {
         std::erase_if(m_logins, [](const auto& each) { return each.second.until <= steady_ms(); });
         if (const auto kept = m_logins.find(secret); kept != m_logins.end()) co_return kept->second.given;
     }
-    credentials given;
     if (m_mesh.certificates.empty()) {
+        credentials given;
         given.cluster_key = read_small_file(m_mesh.key_file);
         co_return given;
     }
@@ -156,11 +156,10 @@ covey::task<credentials> job_logins::login_for(std::string secret) {
         issued = co_await read_spare_login(m_records, name, is_of_user);
         audit({name, is_of_user}, "job login", *job);
     }
-    given = std::move(*issued);
     const std::lock_guard lock(m_mutex);
     std::erase_if(m_logins, [this](const auto& each) { return !m_jobs.contains(each.first); });
-    m_logins[secret] = {given, steady_ms() + job_login_reuse};
-    co_return given;
+    m_logins[secret] = {*issued, steady_ms() + job_login_reuse};
+    co_return std::move(*issued);
 }
 
 covey::task<credentials> issue_job_login(covey::context& ctx, std::string job) {

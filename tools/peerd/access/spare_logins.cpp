@@ -82,13 +82,12 @@ covey::task<void> renew_spare_logins(record_store& records) {
     record_request reads;
     reads.prefixes = {accounts_prefix, spare_logins_prefix};
     const record_result known = co_await records.execute(reads);
-    for (const auto& each : known.records) {
-        const std::string& key = each.first;
+    for (const auto& [key, of_account] : known.records) {
         if (!key.starts_with(accounts_prefix)) continue;
         const std::string name = key.substr(std::string_view(accounts_prefix).size());
         const auto stored = known.records.find(spare_logins_prefix + name);
         record_request request;
-        request.writes = plan_spare_login(*by, secrets, name, each.second, stored != known.records.end() ? stored->second : record());
+        request.writes = plan_spare_login(*by, secrets, name, of_account, stored != known.records.end() ? stored->second : record());
         if (!request.writes.empty()) co_await records.execute(request);
     }
 }
@@ -97,8 +96,7 @@ covey::task<credentials> read_spare_login(record_store& records, std::string nam
     if (!is_user)
         throw_failure(failure_code::unreachable,
                       "an administrator's job needs the daemon with the authority's key to run peerd, and it is down");
-    const std::string key = spare_logins_prefix + name;
-    const record stored = co_await records.get(key);
+    const record stored = co_await records.get(spare_logins_prefix + name);
     std::optional<spare_login> spare = open_spare_login(state_service<secret_store>(), name, stored);
     if (!spare || spare->age() >= spare_login_lifetime)
         throw_failure(failure_code::unreachable,

@@ -119,7 +119,7 @@ covey::task<nlohmann::json> stored_calls::spawn(std::string app, covey::storage:
 
 covey::task<std::vector<std::string>> stored_calls::gateways_of(std::string app) const {
     std::vector<std::string> found;
-    const std::function<void()> read = [&] {
+    co_await covey::blocking([&] {
         const std::string name = without_owner(app);
         std::ifstream file(addresses_file_for(m_addresses_file, owner_in(app)));
         for (std::string line; std::getline(file, line);) {
@@ -128,8 +128,7 @@ covey::task<std::vector<std::string>> stored_calls::gateways_of(std::string app)
             std::istringstream words(line.substr(name.size()));
             for (std::string each; words >> each;) found.push_back(each);
         }
-    };
-    co_await covey::blocking(read);
+    });
     co_return found;
 }
 

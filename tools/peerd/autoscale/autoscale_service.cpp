@@ -104,10 +104,7 @@ void show_autoscaler(job_scheduler& scheduler, const record_store& records) {
 
 covey::task<void> report_host_activity(covey::context& ctx, host_activity activity) {
     auto& leader = for_daemon<job_leader>(ctx);
-    const std::function<void(job_scheduler&)> hear = [&activity](job_scheduler& scheduler) {
-        scheduler.hear(std::move(activity), steady_ms());
-    };
-    co_await leader.with_scheduler(hear);
+    co_await leader.with_scheduler([&activity](job_scheduler& scheduler) { scheduler.hear(std::move(activity), steady_ms()); });
 }
 
 covey::task<record> read_autoscale_record(covey::context& ctx) {
@@ -129,12 +126,11 @@ covey::task<std::optional<cluster_load>> tell_cluster_load(covey::context& ctx, 
     const store_status status = records.status();
     std::optional<cluster_load> load;
     if (status.is_leader) {
-        const std::function<void(job_scheduler&)> read = [&](job_scheduler& scheduler) {
+        co_await state_service<job_leader>().with_scheduler([&](job_scheduler& scheduler) {
             show_autoscaler(scheduler, records);
             load = scheduler.load(records.local_copy(active_jobs_prefix), types, steady_ms());
             if (load) mark_app_hosts(*load, records);
-        };
-        co_await state_service<job_leader>().with_scheduler(read);
+        });
     } else if (status.leader && forwards) {
         load = co_await covey::remote(covey::on(status.leader, {.deadline = 4s}), tell_cluster_load, types, false);
     } else if (status.may_create) {

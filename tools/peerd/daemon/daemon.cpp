@@ -69,12 +69,10 @@ namespace {
 using namespace std::chrono_literals;
 using task_maker = std::function<covey::task<void>()>;
 
-covey::task<void> wait_for_event(covey::event& happened) { co_await happened.wait(); }
-
 /// Waits for the event or the time, and resets the event.
 covey::task<void> pause_until(covey::event& happened, covey::duration limit) {
     try {
-        co_await covey::timeout(wait_for_event(happened), limit);
+        co_await covey::timeout(happened.wait(), limit);
     } catch (const covey::error& e) {
         if (e.code() != covey::errc::timed_out) throw;
     }

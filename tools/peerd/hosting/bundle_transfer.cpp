@@ -70,15 +70,14 @@ covey::task<std::uint64_t> send_bundle(covey::peer_id to, const bundle& what) {
         const bundle::blob& each = *blob;
         if (what.image && each.bytes >= min_reported_bytes)
             std::fprintf(stderr, "image: sending %.0f MiB\n", static_cast<double>(each.bytes) / (1 << 20));
-        covey::stream<std::string> pieces = pieces_of_blob(each);
-        co_await covey::remote(covey::on(to), take_program, each.hash, each.bytes, std::move(pieces));
+        co_await covey::remote(covey::on(to), take_program, each.hash, each.bytes, pieces_of_blob(each));
         sent += each.bytes;
     }
     co_return sent;
 }
 
 covey::task<void> add_workspace(program_store& store, std::string hash, launch_options& launch) {
-    const auto open = [&] {
+    co_await covey::blocking([&] {
         if (!launch.folder) launch.folder = std::make_shared<const workspace>(store, hash, launch.layout);
         for (const std::string& each : launch.folder->warnings()) {
             if (launch.log) launch.log(each);
@@ -86,8 +85,7 @@ covey::task<void> add_workspace(program_store& store, std::string hash, launch_o
         // An image's /tmp has a short path wherever it is, so it can be on the disk that was chosen for programs.
         if (!launch.folder->has_fixed_path()) launch.scratch = launching::make_temporary_folder();
         if (!launch.scratch) launch.scratch = std::make_shared<const scratch_directory>(store.workspaces());
-    };
-    co_await covey::blocking(open);
+    });
 }
 
 }  // namespace peerd

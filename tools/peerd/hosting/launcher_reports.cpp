@@ -61,10 +61,9 @@ covey::task<bool> offer_report(covey::context& ctx, job_report report) {
 }
 
 covey::task<void> report_to_daemon(covey::peer_id daemon, std::shared_ptr<job_monitor> monitor) {
-    const auto measure = [&monitor] { return monitor->report(process_table()); };
     try {
         for (bool is_wanted = true; is_wanted;) {
-            job_report report = co_await covey::blocking(measure);
+            job_report report = co_await covey::blocking([&monitor] { return monitor->report(process_table()); });
             is_wanted = co_await covey::remote(covey::on(daemon), offer_report, std::move(report));
             co_await covey::schedule_after(std::chrono::milliseconds(400));
         }

@@ -205,14 +205,13 @@ covey::task<void> job_runner::prepare_batch(attempt& each, hosted_job& processes
     const job_spec& spec = each.assignment.spec;
     std::shared_ptr<task_batch> batch;
     bool is_quiet = false;
-    const auto read = [&] {
+    co_await covey::blocking([&] {
         const std::optional<std::string>& lines = spec.settings.array.lines;
         batch = std::make_shared<task_batch>(spec, each.assignment.token, lines ? require_blob(m_host.programs(), *lines) : "");
         if (batch->size() > 1) stamp_task_folder(folder, spec.settings);
         batch->prepare_outputs(processes.base_program(), folder);
         is_quiet = log_of(each).has_batch.exchange(true);
-    };
-    co_await covey::blocking(read);
+    });
     program& shell = processes.base_program();
     if (is_quiet) shell.environment.push_back(quiet_starter_variable + std::string("=1"));
     batch->wrap(shell, task_folder_check(shell, folder, spec.settings));

@@ -22,12 +22,11 @@ namespace peerd {
 /// Returns nothing if this daemon lacks the file.
 covey::task<std::optional<std::uint64_t>> size_of_job_file(covey::context& ctx, std::string hash) {
     program_store& store = for_daemon_or_deployer<job_files>(ctx).store();
-    const auto look = [&]() -> std::optional<std::uint64_t> {
+    co_return co_await covey::blocking([&]() -> std::optional<std::uint64_t> {
         const std::optional<std::string> path = store.find(hash);
         if (!path) return std::nullopt;
         return std::filesystem::file_size(*path);
-    };
-    co_return co_await covey::blocking(look);
+    });
 }
 
 covey::stream<std::string> read_job_file(covey::context& ctx, std::string hash) {
@@ -168,7 +167,7 @@ covey::task<void> job_files::replicate(std::vector<std::string> hashes) {
 
 covey::task<void> job_files::keep() {
     std::vector<std::string> missing;
-    const auto look = [&] {
+    co_await covey::blocking([&] {
         const std::vector<daemon_id> voters = m_records.status().voters;
         std::set<std::string> hashes;
         if (std::count(voters.begin(), voters.end(), m_records.id()) != 0) hashes = pinned_files(m_records);
@@ -176,8 +175,7 @@ covey::task<void> job_files::keep() {
             if (is_hash(hash) && !std::filesystem::exists(std::filesystem::path(m_store.directory()) / hash)) missing.push_back(hash);
         }
         m_store.pin(std::move(hashes));
-    };
-    co_await covey::blocking(look);
+    });
     for (const std::string& hash : missing) {
         try {
             co_await fetch(std::vector<std::string>(1, hash));

@@ -65,15 +65,14 @@ covey::task<void> job_leader::schedule() {
     if (!lead()) co_return;
     record_map active;
     job_scheduler::decision decided;
-    const auto plan = [&] {
+    co_await covey::blocking([&] {
         m_before_plan(*m_scheduler);
         m_scheduler->see_quotas(m_records.local_copy(quotas_prefix));
         m_scheduler->see_attachments(m_records.local_copy(attachments_prefix), steady_ms());
         if (std::exchange(m_may_have_ended_jobs, false)) m_scheduler->see_ended_jobs(m_records.local_copy(ended_jobs_prefix));
         active = m_records.local_copy(active_jobs_prefix);
         decided = m_scheduler->plan(active, steady_ms(), wall_clock_ms());
-    };
-    co_await covey::blocking(plan);
+    });
     m_may_have_ended_jobs = decided.has_ended_jobs;
     if (!decided.writes.empty()) {
         record_request request;

@@ -97,7 +97,7 @@ std::string job_runner::fault() const {
 }
 
 covey::task<void> job_runner::check_disks() {
-    const auto look = [this] {
+    co_await covey::blocking([this] {
         std::unique_lock lock(m_mutex);
         const bool writes = !m_fault.empty() || steady_ms() >= m_next_write_test;
         if (writes) m_next_write_test = steady_ms() + std::chrono::minutes(1);
@@ -109,8 +109,7 @@ covey::task<void> job_runner::check_disks() {
         if (std::exchange(m_fault, found) == found) return;
         std::fprintf(stderr, "peerd: this daemon takes %s%s\n", found.empty() ? "jobs again" : "no jobs: ", found.c_str());
         m_setup.on_change();
-    };
-    co_await covey::blocking(look);
+    });
 }
 
 void job_runner::begin_draining() {

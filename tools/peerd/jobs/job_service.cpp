@@ -299,11 +299,10 @@ covey::task<bool> forget_job(covey::context& ctx, std::string id) {
         co_await remove_record(service.records(), ended_jobs_prefix + id);
         audit(who, "job forget", id);
     }
-    const auto remove_logs = [&] {
+    co_await covey::blocking([&] {
         for (const std::string& root : {log_directory(service.options()), kept_log_directory(service.options())})
             remove_tree((root + "/").append(id));
-    };
-    co_await covey::blocking(remove_logs);
+    });
     co_return found.job.has_value();
 }
 
@@ -367,9 +366,8 @@ covey::task<void> set_quota(covey::context& ctx, std::string owner, quota limits
     const caller who = caller_of(ctx);
     if (owner.empty() || owner.size() > 200)
         throw_failure(failure_code::bad_argument, "a quota needs the name of an owner, as `peerd ps` shows it");
-    record_changes changes;
-    changes[quotas_prefix + owner] = limits.is_unlimited() ? std::nullopt : std::optional(encode_quota(limits));
-    co_await overwrite_records(records, changes);
+    const std::optional<std::string> value = limits.is_unlimited() ? std::nullopt : std::optional(encode_quota(limits));
+    co_await overwrite_records(records, {{quotas_prefix + owner, value}});
     audit(who, limits.is_unlimited() ? "quota remove" : "quota set", owner, limits.text());
 }
 

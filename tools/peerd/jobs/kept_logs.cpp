@@ -109,12 +109,11 @@ covey::task<void> send_log_to(covey::peer_id keeper, job_service& service, const
     if (segments.empty()) segments.push_back(0);  // tells readers that no output was lost
     for (const std::uint64_t segment : segments) {
         if (segment < first) continue;
-        const auto read = [&] {
+        const std::string bytes = co_await covey::blocking([&] {
             std::ostringstream all;
             all << std::ifstream(folder + "/" + std::to_string(segment), std::ios::binary).rdbuf();
             return std::move(all).str();
-        };
-        const std::string bytes = co_await covey::blocking(read);
+        });
         const covey::duration left = std::max<covey::duration>(give_up - steady_ms(), 1ms);
         co_await covey::remote(covey::on(keeper, {.deadline = left}), keep_log_segment, id, service.records().id(), segment, bytes,
                                static_cast<std::uint32_t>(segments.size()));
@@ -170,7 +169,7 @@ covey::task<std::map<daemon_id, log_page>> tell_kept_logs(covey::context& ctx, s
     id = caller_of(ctx).own(id);
     check_job_id(id);
     std::map<daemon_id, log_page> pages;
-    const auto read = [&] {
+    co_await covey::blocking([&] {
         std::size_t bytes = 0;
         for (const auto& [time, folder] : newest_entries(root / id)) {
             const daemon_id source = std::strtoull(folder.filename().c_str(), nullptr, 16);
@@ -180,8 +179,7 @@ covey::task<std::map<daemon_id, log_page>> tell_kept_logs(covey::context& ctx, s
             if (is_new_to_reader || !page.pieces.empty()) pages[source] = std::move(page);
             if (bytes >= kept_log_answer_bytes) break;
         }
-    };
-    co_await covey::blocking(read);
+    });
     co_return pages;
 }
 

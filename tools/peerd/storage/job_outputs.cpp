@@ -38,8 +38,7 @@ covey::task<void> upload_results(volumes::volume_store* to, volumes::local_chang
                                                 "; let only one process write each file");
     };
     co_await upload.stage();
-    const std::function<void()>* const check = base_of != nullptr ? &inspect : nullptr;
-    if (!upload.staged().empty()) co_await upload.publish(check);
+    if (!upload.staged().empty()) co_await upload.publish(base_of != nullptr ? &inspect : nullptr);
 }
 
 }  // namespace

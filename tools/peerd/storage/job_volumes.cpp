@@ -465,11 +465,10 @@ covey::task<std::string> job_volumes::take_step(std::string job, std::uint64_t t
 
 covey::task<void> job_volumes::trim_cache() {
     close_output_volumes();
-    const std::function<void()> trim = [this] {
+    co_await covey::blocking([this] {
         m_cache.trim();
         m_kept.trim();
-    };
-    co_await covey::blocking(trim);
+    });
     co_await recover({});
     co_await apply_retentions();
 }

@@ -54,8 +54,7 @@ covey::task<std::string> find_storage_fault(bool records_it) {
     if (recorded.empty() && !records_it) co_return std::string();
     co_await covey::blocking([&] { own = read_storage_id(*storage.backend(), recorded.empty()); });
     if (recorded.empty() && !own.empty()) {
-        const std::optional<std::string> value = own;
-        co_await records.put(key, 0, value);
+        co_await records.put(key, 0, own);
         recorded = (co_await records.get(key)).value;
     }
     storage.set_recorded_id(recorded);

@@ -200,8 +200,7 @@ covey::task<storage_site> locate_volume(std::string name, bool creates) {
                                "the volume " + name + " is in the default storage of daemon " + site.name +
                                    ", which is not running; if it is lost for good, use `peerd volume remove --forget`");
         }
-        const std::vector<storage_site> sites = co_await ask_all_sites(name);
-        site = choose_site(sites, name, creates);
+        site = choose_site(co_await ask_all_sites(name), name, creates);
         if (!creates || !site.location.empty()) co_return site;
         if (co_await records.put(key, 0, encode_volume_home(site))) co_return site;
     }
@@ -280,9 +279,8 @@ covey::task<std::vector<std::uint64_t>> find_volume_pins(covey::context& ctx, st
 }
 
 covey::task<std::vector<std::uint64_t>> read_volume_pins(record_store* records, std::string name) {
-    const std::vector<volume_user> users = co_await read_volume_users(*records);
     std::vector<std::uint64_t> pins;
-    for (const volume_user& user : users) {
+    for (const volume_user& user : co_await read_volume_users(*records)) {
         for (const volume_mount& each : volume_mounts(user.settings)) {
             if (each.name == name && each.version) pins.push_back(*each.version);
         }

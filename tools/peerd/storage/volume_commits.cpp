@@ -62,13 +62,12 @@ covey::task<void> job_volumes::share::run(std::shared_ptr<share> self) {
             if (!of_others.empty()) self->log(of_others);
             if (first_failure.empty()) first_failure = of_others;
         }
-        const std::function<void()> clean = [&self] {
+        co_await covey::blocking([&self] {
             self->m_owner.m_folders.leave(self->m_writer);
             self->m_read_only.clear();
             self->m_placed.reset();
             self->m_workspace.reset();
-        };
-        co_await covey::blocking(clean);
+        });
     } catch (const std::exception& e) {
         first_failure = "cannot commit the volumes: " + words_of(e);
         self->log(first_failure);
@@ -139,9 +138,8 @@ void job_volumes::share::note_commit(const std::string& failure, time began) {
 covey::task<std::string> job_volumes::share::find_forbidden_write() {
     for (std::optional<mounted_volume>& each : m_read_only) {
         mounted_volume& volume = each.value();
-        const std::function<std::string()> look = [&volume] { return volume.tracker()->find_touched_path(); };
-        std::string path;
-        if (volume.tracker() != nullptr) path = co_await covey::blocking(look);
+        if (volume.tracker() == nullptr) continue;
+        const std::string path = co_await covey::blocking([&volume] { return volume.tracker()->find_touched_path(); });
         if (!path.empty())
             co_return "it has changed " + volume.how().path + "/" + path + ", but the volume " + volume.how().name +
                 " is read-only; leave out :ro to keep what it writes";
@@ -170,11 +168,10 @@ covey::task<void> job_volumes::share::tell_of_growth() {
 }
 
 covey::task<void> job_volumes::share::free_spare_file() {
-    const std::function<void()> free_spare = [this] {
+    co_await covey::blocking([this] {
         const std::optional<disk_space> disk = measure_disk(m_owner.spare_file());
         if (disk && disk->free < disk->floor_for_logs()) shrink_spare_file(m_owner.spare_file(), UINT64_MAX);
-    };
-    co_await covey::blocking(free_spare);
+    });
 }
 
 /// For ranks that have not succeeded. Returns why they must not commit, or an empty text.

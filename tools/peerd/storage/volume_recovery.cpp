@@ -44,10 +44,9 @@ covey::task<bool> job_volumes::recover_start(left_start* start, bool is_last_try
         obstacle = words_of(e);
     }
     if (obstacle.empty()) {
-        const std::function<void()> remove = [&] {
+        co_await covey::blocking([&] {
             for (const left_volume& each : *start) m_kept.remove(each.kept);
-        };
-        co_await covey::blocking(remove);
+        });
         if (has_changes) std::fprintf(stderr, "job %s: what it had written when this daemon ended is committed\n", job.c_str());
         co_return true;
     }

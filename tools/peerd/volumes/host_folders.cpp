@@ -111,7 +111,7 @@ covey::task<joined_folder> host_folders::enter(folder_writer::mount* mount, std:
     if (folder.is_refused) throw covey::error(covey::errc::unreachable, folder.failure);
     co_await absorb_into(&held);
     joined_folder found;
-    const std::function<void()> find = [&] {
+    co_await covey::blocking([&] {
         const folder_tracker::place& where = files.tracker()->where();
         const std::string inner = files.inner_folder(mount->how.folder);
         mount->top = volumes::open_below(where.top, where.path, O_PATH | O_DIRECTORY);
@@ -122,8 +122,7 @@ covey::task<joined_folder> host_folders::enter(folder_writer::mount* mount, std:
         for (std::size_t i = 0; i < paths.size() && inner.empty(); ++i) {
             if (files.add_temporary_path(paths[i])) mount->paths.push_back(paths[i]);
         }
-    };
-    co_await covey::blocking(find);
+    });
     co_return found;
 }
 

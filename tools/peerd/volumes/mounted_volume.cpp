@@ -313,11 +313,10 @@ covey::task<void> mounted_volume::check() {
 covey::task<void> mounted_volume::stage(bool is_still) {
     auto next = std::make_unique<staged_changes>();
     next->is_still = is_still;
-    const std::function<void()> begin = [&] {
+    co_await covey::blocking([&] {
         m_staged.reset();
         prepare(*next);
-    };
-    co_await covey::blocking(begin);
+    });
     co_await next->upload.value().stage();
     m_staged = std::move(next);
 }
@@ -339,7 +338,7 @@ covey::task<void> mounted_volume::publish() {
         if (may_have_arrived) doubt(upload.staged());
         throw;
     }
-    const std::function<void()> accept = [&] {
+    co_await covey::blocking([&] {
         for (const auto& [path, entry] : upload.staged()) {
             if (!path.empty()) m_committed.insert_or_assign(path, entry);
             m_doubted.erase(path);
@@ -350,8 +349,7 @@ covey::task<void> mounted_volume::publish() {
         if (has_changes && !next->is_still) m_intermediate.insert(m_store.version());
         if (has_changes) ++m_own_versions;
         m_has_new_versions = m_has_new_versions || has_changes;
-    };
-    co_await covey::blocking(accept);
+    });
 }
 
 }  // namespace peerd

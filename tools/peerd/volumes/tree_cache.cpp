@@ -205,7 +205,7 @@ covey::task<std::shared_ptr<const cached_tree>> tree_cache::get(const volumes::v
     }
     if (failure && next.record) co_await covey::blocking([&next] { images::remove_tree(next.path); });
     if (failure) std::rethrow_exception(failure);
-    const std::function<void()> finish = [&next] {
+    co_await covey::blocking([&next] {
         for (const auto& [path, entry] : next.tree->files) {
             std::error_code unreadable;
             const std::uint64_t bytes =
@@ -214,8 +214,7 @@ covey::task<std::shared_ptr<const cached_tree>> tree_cache::get(const volumes::v
         }
         next.tree->bytes = next.record->bytes;
         next.record->write(next.path);
-    };
-    co_await covey::blocking(finish);
+    });
     co_return next.tree;
 }
 

@@ -186,7 +186,7 @@ covey::task<std::unique_ptr<folder_update>> mounted_volume::prepare_update(volum
     std::unique_ptr<folder_update> update;
     if (changes.empty()) co_return update;
     co_await volumes::download_files(&m_store, &wanted, source.get(), {nullptr, true}, &m_fetching);
-    const std::function<void()> copy = [&] {
+    co_await covey::blocking([&] {
         covey::util::descriptor folder = volumes::open_below(m_inlet.top, m_inlet.path, O_RDONLY | O_DIRECTORY);
         struct stat status{};
         if (!folder || fstat(folder.get(), &status) != 0) volumes::throw_file_error("open", m_how.path);
@@ -194,8 +194,7 @@ covey::task<std::unique_ptr<folder_update>> mounted_volume::prepare_update(volum
                                                  m_inlet.is_write_protected);
         update->prepare(arrived.value().path());
         arrived.reset();
-    };
-    co_await covey::blocking(copy);
+    });
     co_return update;
 }
 
