@@ -116,26 +116,22 @@ std::vector<covey::member> check_machine_removal(const record_store& records, co
 covey::task<std::string> end_work_of(job_service& service, std::string user, std::string by) {
     record_store& records = service.records();
     const std::string own = with_owner(user, "");
-    std::size_t schedule_count = 0, job_count = 0;
-    record_map found = co_await records.list(std::string(schedules_prefix) + own);
-    for (const auto& each : found) {
-        co_await erase_schedule(records, each.first.substr(schedules_prefix.size()));
-        ++schedule_count;
-    }
+    const record_map schedules = co_await records.list(std::string(schedules_prefix) + own);
+    for (const auto& each : schedules) co_await erase_schedule(records, each.first.substr(schedules_prefix.size()));
     record_request request;
     request.prefixes = {std::string(apps_prefix) + own, std::string(rollouts_prefix) + own};
     const record_result read = co_await records.execute(request);
     const app_catalog apps = decode_catalog(read.records);
     for (const auto& each : apps) co_await erase_app(records, each.first);
     co_await refresh_daemons(records);
-    found = co_await records.list(active_jobs_prefix + own);
-    for (const auto& each : found) {
+    std::size_t job_count = 0;
+    for (const auto& each : co_await records.list(active_jobs_prefix + own)) {
         std::string id = each.first.substr(std::string_view(active_jobs_prefix).size());
         if (is_batch_id(id)) continue;
         co_await service.stop(std::move(id), by);
         ++job_count;
     }
-    co_return "jobs stopped: " + std::to_string(job_count) + ", schedules removed: " + std::to_string(schedule_count) +
+    co_return "jobs stopped: " + std::to_string(job_count) + ", schedules removed: " + std::to_string(schedules.size()) +
         ", apps removed: " + std::to_string(apps.size()) + "; volumes and secrets stay, as " + own + "NAME";
 }
 

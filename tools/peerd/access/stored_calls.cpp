@@ -33,10 +33,8 @@ covey::task<bool> await_replica(std::string gateway, std::string app, std::strin
 /// A job has written the value, and `dump` needs stack for each level.
 bool has_max_depth(const nlohmann::json& value, int levels) {
     if (!value.is_structured()) return true;
-    for (const nlohmann::json& each : value) {
-        if (levels == 0 || !has_max_depth(each, levels - 1)) return false;
-    }
-    return true;
+    return std::all_of(value.begin(), value.end(),
+                       [levels](const nlohmann::json& each) { return levels != 0 && has_max_depth(each, levels - 1); });
 }
 
 covey::task<nlohmann::json> use_handle(covey::storage::store blobs, std::string verb, std::string handle) {

@@ -1,8 +1,8 @@
 #include <peerd/autoscale/autoscale_names.hpp>
 
+#include <covey/util/hex.hpp>
+
 #include <algorithm>
-#include <charconv>
-#include <cstdio>
 
 namespace peerd {
 
@@ -17,18 +17,14 @@ std::string make_node_name(const std::string& owner, const std::string& type, st
     std::uint32_t checksum = 2166136261U ^ random;  // FNV-1a. Running nodes carry it, so it must never change.
     const std::string hashed = owner + "/" + type;
     for (const char c : hashed) checksum = (checksum ^ static_cast<unsigned char>(c)) * 16777619U;
-    char digits[16];
-    std::snprintf(digits, sizeof digits, "%08x%04x", random, checksum >> 16);
-    return owner + "-" + type + "-" + digits;
+    return owner + "-" + type + "-" + covey::util::to_hex(random, 8) + covey::util::to_hex(checksum >> 16, 4);
 }
 
 std::optional<std::string> type_of_node(const std::string& owner, std::string_view name) {
     constexpr std::size_t digits = 12;
     if (name.size() < owner.size() + digits + 3) return std::nullopt;
     std::string type(name.substr(owner.size() + 1, name.size() - owner.size() - digits - 2));
-    const std::string_view number = name.substr(name.size() - digits, 8);
-    std::uint32_t random = 0;
-    std::from_chars(number.data(), number.data() + number.size(), random, 16);
+    const auto random = static_cast<std::uint32_t>(covey::util::from_hex(name.substr(name.size() - digits, 8)).value_or(0));
     if (!is_name_part(type, type.size()) || make_node_name(owner, type, random) != name) return std::nullopt;
     return type;
 }

@@ -33,8 +33,7 @@ public:
         for (std::string& word : argv) {
             if (word == "{command}") word = shell_line(machine_command(m_config, order));
         }
-        const std::vector<std::string>& options = m_config.type_options.at(type);
-        argv.insert(argv.end(), options.begin(), options.end());
+        argv.append_range(m_config.type_options.at(type));
         run_command(std::move(argv));
     }
 
@@ -79,9 +78,8 @@ public:
         }
         argv.emplace_back(m_config.directory.empty() ? "--output=/dev/null" : "--output=%x.log");
         // Later options win.
-        const std::vector<std::string>& options = m_config.type_options.at(type.name);
-        argv.insert(argv.end(), m_config.options.begin(), m_config.options.end());
-        argv.insert(argv.end(), options.begin(), options.end());
+        argv.append_range(m_config.options);
+        argv.append_range(m_config.type_options.at(type.name));
         argv.insert(argv.end(), {"--job-name=" + order.name, "--wrap=" + script_of(order)});
         run_command(std::move(argv));
     }

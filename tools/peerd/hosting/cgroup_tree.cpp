@@ -10,6 +10,7 @@
 #include <cerrno>
 #include <cstdio>
 #include <fstream>
+#include <ranges>
 #include <system_error>
 #include <thread>
 #include <utility>
@@ -25,10 +26,7 @@ constexpr const char* daemon_cgroup = "/daemon";
 
 bool has_other_processes(const std::string& folder) {
     std::ifstream list(folder + "/cgroup.procs");
-    for (pid_t pid = 0; list >> pid;) {
-        if (pid != getpid()) return true;
-    }
-    return false;
+    return std::ranges::any_of(std::views::istream<pid_t>(list), [](pid_t pid) { return pid != getpid(); });
 }
 
 void make_cgroup(const std::string& folder) {

@@ -122,9 +122,7 @@ std::set<std::string> files_of(const record_map& records) {
         std::istringstream words(stored.value);
         for (std::string hash; words >> hash;) hashes.insert(hash);
     }
-    for (const job_record& job : decode_jobs(active)) {
-        for (std::string& hash : files_of(job.spec)) hashes.insert(std::move(hash));
-    }
+    for (const job_record& job : decode_jobs(active)) hashes.insert_range(files_of(job.spec));
     return hashes;
 }
 

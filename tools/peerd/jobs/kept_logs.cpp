@@ -17,6 +17,7 @@
 #include <filesystem>
 #include <fstream>
 #include <mutex>
+#include <ranges>
 #include <sstream>
 
 namespace peerd {
@@ -96,9 +97,7 @@ std::vector<covey::peer_id> keepers_of_log(const record_store& records, const st
         if (m.label(worker_label) || daemon_id_of(m) == records.id()) continue;
         ranked[{m.state() != covey::member_state::alive, covey::hash_combine(covey::fnv1a(id), daemon_id_of(m))}] = m.id();
     }
-    std::vector<covey::peer_id> best;
-    for (auto each = ranked.begin(); each != ranked.end() && best.size() < 2; ++each) best.push_back(each->second);
-    return best;
+    return ranked | std::views::values | std::views::take(2) | std::ranges::to<std::vector>();
 }
 
 /// The oldest first, because a reader never goes back.

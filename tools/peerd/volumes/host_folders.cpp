@@ -8,6 +8,7 @@
 
 #include <algorithm>
 #include <cstdio>
+#include <ranges>
 
 #include <fcntl.h>
 #include <sys/stat.h>
@@ -41,9 +42,7 @@ descriptor open_inner_folder(int top, const std::string& path, std::uint32_t own
 }  // namespace
 
 std::vector<std::shared_ptr<host_folder>> folder_writer::folders() const {
-    std::vector<std::shared_ptr<host_folder>> all(mounts.size());
-    std::ranges::transform(mounts, all.begin(), &mount::folder);
-    return all;
+    return mounts | std::views::transform(&mount::folder) | std::ranges::to<std::vector>();
 }
 
 job_roots host_folders::group::roots(bool insists) const {
