@@ -33,10 +33,8 @@ covey::task<bool> await_replica(std::string gateway, std::string app, std::strin
 /// A job has written the value, and `dump` needs stack for each level.
 bool has_max_depth(const nlohmann::json& value, int levels) {
     if (!value.is_structured()) return true;
-    for (const nlohmann::json& each : value) {
-        if (levels == 0 || !has_max_depth(each, levels - 1)) return false;
-    }
-    return true;
+    return std::all_of(value.begin(), value.end(),
+                       [levels](const nlohmann::json& each) { return levels != 0 && has_max_depth(each, levels - 1); });
 }
 
 covey::task<nlohmann::json> use_handle(covey::storage::store blobs, std::string verb, std::string handle) {
@@ -119,7 +117,7 @@ covey::task<nlohmann::json> stored_calls::spawn(std::string app, covey::storage:
 
 covey::task<std::vector<std::string>> stored_calls::gateways_of(std::string app) const {
     std::vector<std::string> found;
-    const std::function<void()> read = [&] {
+    co_await covey::blocking([&] {
         const std::string name = without_owner(app);
         std::ifstream file(addresses_file_for(m_addresses_file, owner_in(app)));
         for (std::string line; std::getline(file, line);) {
@@ -128,8 +126,7 @@ covey::task<std::vector<std::string>> stored_calls::gateways_of(std::string app)
             std::istringstream words(line.substr(name.size()));
             for (std::string each; words >> each;) found.push_back(each);
         }
-    };
-    co_await covey::blocking(read);
+    });
     co_return found;
 }
 

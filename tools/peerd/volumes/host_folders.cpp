@@ -8,6 +8,7 @@
 
 #include <algorithm>
 #include <cstdio>
+#include <ranges>
 
 #include <fcntl.h>
 #include <sys/stat.h>
@@ -41,9 +42,7 @@ descriptor open_inner_folder(int top, const std::string& path, std::uint32_t own
 }  // namespace
 
 std::vector<std::shared_ptr<host_folder>> folder_writer::folders() const {
-    std::vector<std::shared_ptr<host_folder>> all(mounts.size());
-    std::ranges::transform(mounts, all.begin(), &mount::folder);
-    return all;
+    return mounts | std::views::transform(&mount::folder) | std::ranges::to<std::vector>();
 }
 
 job_roots host_folders::group::roots(bool insists) const {
@@ -111,7 +110,7 @@ covey::task<joined_folder> host_folders::enter(folder_writer::mount* mount, std:
     if (folder.is_refused) throw covey::error(covey::errc::unreachable, folder.failure);
     co_await absorb_into(&held);
     joined_folder found;
-    const std::function<void()> find = [&] {
+    co_await covey::blocking([&] {
         const folder_tracker::place& where = files.tracker()->where();
         const std::string inner = files.inner_folder(mount->how.folder);
         mount->top = volumes::open_below(where.top, where.path, O_PATH | O_DIRECTORY);
@@ -122,8 +121,7 @@ covey::task<joined_folder> host_folders::enter(folder_writer::mount* mount, std:
         for (std::size_t i = 0; i < paths.size() && inner.empty(); ++i) {
             if (files.add_temporary_path(paths[i])) mount->paths.push_back(paths[i]);
         }
-    };
-    co_await covey::blocking(find);
+    });
     co_return found;
 }
 
