@@ -120,8 +120,7 @@ covey::task<std::string> end_work_of(job_service& service, std::string user, std
     for (const auto& each : schedules) co_await erase_schedule(records, each.first.substr(schedules_prefix.size()));
     record_request request;
     request.prefixes = {std::string(apps_prefix) + own, std::string(rollouts_prefix) + own};
-    const record_result read = co_await records.execute(request);
-    const app_catalog apps = decode_catalog(read.records);
+    const app_catalog apps = decode_catalog((co_await records.execute(request)).records);
     for (const auto& each : apps) co_await erase_app(records, each.first);
     co_await refresh_daemons(records);
     std::size_t job_count = 0;
@@ -219,8 +218,7 @@ covey::task<std::vector<std::string>> refresh_all_accounts(record_store& records
 }
 
 covey::task<account_table> list_accounts(covey::context& ctx) {
-    const record_map records = co_await for_deployer<record_store>(ctx).list(accounts_prefix);
-    account_table all = decode_accounts(records);
+    account_table all = decode_accounts(co_await for_deployer<record_store>(ctx).list(accounts_prefix));
     all.erase(unknown_people);
     co_return all;
 }

@@ -64,8 +64,7 @@ void require_majority_without(observer& looking, const covey::member& leaving) {
 
 covey::task<std::uint64_t> await_drain(covey::peer_id daemon, std::uint32_t timeout_s) {
     covey::stream<std::uint64_t> answer = covey::remote_stream(covey::on(daemon), drain_daemon, timeout_s);
-    const std::optional<std::uint64_t> killed = co_await answer.next();
-    co_return killed.value_or(0);
+    co_return (co_await answer.next()).value_or(0);
 }
 
 int run_drain(const drain_options& options) {

@@ -53,8 +53,7 @@ share_grants decode_share(std::string_view value) {
 
 covey::task<void> require_access(record_store& records, std::string user, shared_kind kind, std::string name, share_access wanted) {
     if (owner_in(name) == user) co_return;
-    const record stored = co_await records.get(share_key(kind, name));
-    const share_access granted = access_in(decode_share(stored.value), user);
+    const share_access granted = access_in(decode_share((co_await records.get(share_key(kind, name))).value), user);
     if (granted >= wanted) co_return;
     const caller who{user, true};
     const std::string start = "not allowed: the " + word_for(kind) + " " + printable(who.shown(name)) + " is ";

@@ -296,8 +296,7 @@ covey::task<void> refuse_volume_users(caller who, std::string name, std::vector<
         if (!each.is_current || !(each.has(name) || std::ranges::count(mounted_by, each.unique_name) != 0)) continue;
         // What has lost its share cannot start any more.
         if (const std::string user = owner_in(each.name); !user.empty() && user != owner_in(name)) {
-            const std::vector<std::string> shared = co_await shared_with(state_service<record_store>(), user, shared_kind::volume);
-            if (std::ranges::count(shared, name) == 0) continue;
+            if (std::ranges::count(co_await shared_with(state_service<record_store>(), user, shared_kind::volume), name) == 0) continue;
         }
         if (who.owns(each.name))
             throw_failure(failure_code::conflict, start + each.kind + " " + who.shown(each.name), "stop or remove that first");

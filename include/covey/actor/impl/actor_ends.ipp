@@ -68,8 +68,7 @@ inline task<actor_end> local_end(std::shared_ptr<actor_state> a) {
 }
 
 COVEY_INLINE task<actor_end> terminated_here(std::shared_ptr<actor_state> a) {
-    task<actor_end> waiting = wait_for_end(local_end(a), {.local = a.get()});
-    co_return co_await std::move(waiting);
+    co_return co_await wait_for_end(local_end(a), {.local = a.get()});
 }
 
 inline task<actor_end> serve_terminated(std::uint64_t number) {

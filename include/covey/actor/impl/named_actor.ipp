@@ -401,8 +401,7 @@ COVEY_INLINE task<void> named_actor::run(peer_id caller, delivery_number call, m
     }
     fails = fails && how.how == method_outcome::outcome::exception;
     if (fails) {
-        std::string why = concat({how.type, ": ", message_of_record(how.bytes)});
-        co_await begin_anew(std::move(why));
+        co_await begin_anew(concat({how.type, ": ", message_of_record(how.bytes)}));
     }
     how.is_final = kind == method_kind::changes;
     bool changes = how.is_final;

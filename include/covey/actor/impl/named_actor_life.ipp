@@ -260,8 +260,7 @@ COVEY_INLINE task<void> named_actor::rest() {
     const held_turn turn(*m_instance);
     const task_context& context = co_await get_context();
     if (m_rests || m_instance->has_ended() || m_instance->is_kept_awake() || !may_rest(context.scheduler->now())) co_return;
-    const bool is_current = co_await confirm(false);
-    if (!is_current) co_return;
+    if (!co_await confirm(false)) co_return;
     co_await m_instance->wait_for_company();
     const encoded_value saved = co_await stop_and_save();
     if (record()->plan.restarts != 0 && !saved.inner.empty()) co_await replicate_objects_of(&saved);  // for a restart elsewhere

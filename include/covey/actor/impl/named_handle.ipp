@@ -239,8 +239,7 @@ COVEY_INLINE task<call_options> named_call::next() {
         task<bool> waiting = order.wait(m_number, known_failures, m_options.retry_on.contains(errc::overloaded));
         if (wait_limit != never) waiting = timeout(std::move(waiting), std::max<duration>(wait_limit - calls.env().now(), duration(1)));
         try {
-            const bool may_send = co_await std::move(waiting);
-            if (may_send) break;
+            if (co_await std::move(waiting)) break;
         } catch (const error& e) {
             // The next round extends the limit if the actor has answered meanwhile.
             if (!is_in_backlog || e.code() != errc::timed_out) throw;

@@ -41,8 +41,7 @@ COVEY_INLINE task<std::vector<std::pair<std::uint32_t, name_answer>>> confirm_na
     co_return names::of(calls_of(co_await get_context()))->confirm(all);
 }
 COVEY_INLINE task<void> hold_name(context& ctx, std::string name, actor_plan plan) {
-    task<void> holding = names::hold(names::of(calls_of(co_await get_context())), std::move(name), std::move(plan), ctx.place());
-    co_await std::move(holding);
+    co_await names::hold(names::of(calls_of(co_await get_context())), std::move(name), std::move(plan), ctx.place());
 }
 COVEY_INLINE task<void> take_over_name(context& ctx, name_record last, std::uint64_t term) {
     names::begin_take_over(names::of(calls_of(co_await get_context())), {std::move(last), term}, ctx.place());
@@ -53,8 +52,7 @@ COVEY_INLINE task<bool> end_held(std::string name, std::uint64_t id) {
     if (here == nullptr) co_return false;
     if (!here->record()->identity.answers_to(id)) co_return true;
     co_await ends_within(here->wait_for_instance(), std::chrono::seconds(2));  // so that a concurrent spawn does not fail
-    const bool is_current = co_await here->confirm(false);
-    if (!is_current && !here->is_over())
+    if (!co_await here->confirm(false) && !here->is_over())
         throw refusal(errc::unreachable, concat({"the actor \"", name, "\" cannot be stopped while it is cut off from the main peer"}));
     co_await here->end("it was stopped");
     if (!here->is_stopped()) co_return false;

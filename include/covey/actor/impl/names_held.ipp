@@ -330,8 +330,7 @@ COVEY_INLINE task<void> names::take_over(std::shared_ptr<names> self, orphan fou
     bool is_claiming = true;
     try {
         const tenure wanted{found.term, self->m_here};
-        task<std::optional<name_record>> claiming = claim_orphan(self, std::move(found.last), wanted);
-        std::optional<name_record> granted = co_await std::move(claiming);
+        std::optional<name_record> granted = co_await claim_orphan(self, std::move(found.last), wanted);
         is_claiming = false;
         --self->m_claims;
         if (granted && !self->m_job->has_ended()) {
@@ -416,8 +415,7 @@ COVEY_INLINE task<void> names::end(std::shared_ptr<names> self, std::string name
         if (known.is == name_answer::state::vacant && attempt >= attempts_for_restart) co_await end_absent(self, name, known.held);
         if (known.is == name_answer::state::held) {
             try {
-                const bool is_stopped = co_await remote(on(known.held.holder), fn<end_held>, name, id);
-                if (is_stopped) co_return;
+                if (co_await remote(on(known.held.holder), fn<end_held>, name, id)) co_return;
             } catch (const error& e) {
                 if (!call_options().retry_on.contains(e.code()) || attempt >= 20) throw;
             }

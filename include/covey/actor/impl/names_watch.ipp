@@ -288,8 +288,7 @@ COVEY_INLINE stream<name_event> names::follow(std::shared_ptr<names> self, std::
         const std::uint64_t seen = self->m_log.count();
         while (std::optional<name_event> next = self->m_log.read(place, is_over)) co_yield std::move(*next);
         if (is_over) break;
-        const auto woken = co_await unless_stopped(self->m_log.more_than(seen));
-        if (!woken) co_yield stopped{};
+        if (!co_await unless_stopped(self->m_log.more_than(seen))) co_yield stopped{};
     }
 }
 

@@ -149,8 +149,7 @@ inline task<std::shared_ptr<named_handle>> place_named(std::string name, actor_p
         where.target = target ? target : calls.choose(lost);
     } else if (plan.has_given_name) {
         // What it takes may be in use by the very actor that has the name.
-        auto first = co_await when_any(find_place_for(plan.request, target, {}, {}), throw_when_taken(all, name));
-        place = std::get<0>(std::move(first));
+        place = std::get<0>(co_await when_any(find_place_for(plan.request, target, {}, {}), throw_when_taken(all, name)));
     } else {
         place = co_await find_place_for(plan.request, target, {}, {});
     }
@@ -159,8 +158,7 @@ inline task<std::shared_ptr<named_handle>> place_named(std::string name, actor_p
         where.reservation = place->number.reservation;
     }
     const std::uint64_t id = plan.id;
-    task<void> creating = create_named(where, name, std::move(plan));
-    co_await std::move(creating);
+    co_await create_named(where, name, std::move(plan));
     co_return all->handle_of(name, where.target, id);
 }
 
@@ -180,8 +178,7 @@ inline task<bool> has_started(std::shared_ptr<named_handle> found) {
         peer_id holder;
         try {
             holder = co_await named_handle::find_holder(found, limit);
-            const bool runs = co_await remote(on(holder), fn<await_actor_start>, found->name());
-            if (runs) co_return true;
+            if (co_await remote(on(holder), fn<await_actor_start>, found->name())) co_return true;
         } catch (const error&) {
             if (!holder) co_return false;
         }
@@ -216,8 +213,7 @@ COVEY_INLINE task<std::shared_ptr<named_handle>> hold_named(std::string name, ac
         std::shared_ptr<named_handle> found = co_await find_named(name);
         if (found != nullptr && found->id() != plan.id) std::rethrow_exception(taken);
         if (found != nullptr) {
-            const bool runs = co_await has_started(found);
-            if (runs) co_return found;
+            if (co_await has_started(found)) co_return found;
         }
         if (retries >= max_retries) std::rethrow_exception(taken);
     }

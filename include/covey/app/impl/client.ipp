@@ -200,8 +200,7 @@ std::string serving_app(const std::string& app, const std::string& function, con
 
 task<json> call(std::string app, client_options options, std::string body) {
     app_request request(std::move(app), options, options.idempotent ? "PUT" : "POST", "/call", std::move(body));
-    const std::string answer = co_await request.send();
-    auto ended = parse_reply<outcome>(answer);
+    auto ended = parse_reply<outcome>(co_await request.send());
     co_return value_of(ended);
 }
 

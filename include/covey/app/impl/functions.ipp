@@ -95,8 +95,7 @@ private:
 
     task<json> is_done(std::string handle) {
         if (!is_hex(handle, identity_digits + key_digits)) throw http::status_error(400, "this is not the handle of a spawned call");
-        const std::string identity = co_await m_runner->store().identity();
-        if (!handle.starts_with(identity)) {
+        if (!handle.starts_with(co_await m_runner->store().identity())) {
             throw http::status_error(no_storage,
                                      "this call is in other storage than this replica's; give all daemons one shared `--storage`");
         }
@@ -117,8 +116,7 @@ private:
     }
 
     task<json> cancel(std::string handle) {
-        const json has_ended = co_await is_done(handle);
-        if (!has_ended.get<bool>())
+        if (!(co_await is_done(handle)).get<bool>())
             co_await m_runner->store().finish(handle.substr(identity_digits), failed_outcome(499, "the call was cancelled"));
         co_return json();
     }

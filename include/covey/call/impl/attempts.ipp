@@ -240,10 +240,7 @@ inline void attempts::guard_attempt() noexcept {
     m_local.ancestry.attempt = terms.attempt;
 }
 
-inline task<void> attempts::reserve() {
-    held_place found = co_await service.call_scheduler().reserve(*m_request, m_entry, terms);
-    past().reservation = std::move(found);
-}
+inline task<void> attempts::reserve() { past().reservation = co_await service.call_scheduler().reserve(*m_request, m_entry, terms); }
 
 inline task<void> attempts::send() {
     std::shared_ptr<call_channel> channel = service.find(m_target, m_entry);
@@ -271,8 +268,7 @@ inline task<bool> attempts::contain() {
     history& all = *m_past;
     avoid_main();
     if (all.crashes.next_placement() != crash_policy::placement::alone) co_return true;
-    task<std::optional<held_place>> holding = service.call_scheduler().hold_worker(*all.off_main, m_target, terms.deadline);
-    all.worker = co_await std::move(holding);
+    all.worker = co_await service.call_scheduler().hold_worker(*all.off_main, m_target, terms.deadline);
     co_return all.worker || !all.crashes.is_suspect();
 }
 
@@ -354,8 +350,7 @@ inline task<void> attempts::back_off(std::exception_ptr failure) {
     }
     if (*pause != duration::zero()) co_await schedule_after(*pause);
     if (m_past->crashes.next_placement() == crash_policy::placement::anywhere) co_return;
-    const bool can_run = co_await contain();
-    if (!can_run) std::rethrow_exception(failure);
+    if (!co_await contain()) std::rethrow_exception(failure);
 }
 
 inline task<void> attempts::run(const attempt_options& options, const resource_request* request, const function_entry& entry,

@@ -53,8 +53,7 @@ COVEY_INLINE task<std::int64_t> count_rows(plan what, run_options options) {
 }
 
 inline task<plan> store_partitions(std::shared_ptr<execution> run) {
-    const std::shared_ptr<stage> last = co_await prepare_last_stage(run);
-    std::shared_ptr<block_set> stored = co_await store_stage(last);
+    std::shared_ptr<block_set> stored = co_await store_stage(co_await prepare_last_stage(run));
     co_await run->pools.stop();
     co_return make_plan(stored_node{std::move(stored), run->what.code});
 }

@@ -247,8 +247,7 @@ inline task<bool> comes_directly(const object_state& what) {
     std::shared_ptr<carrier> by = carrier::of_process();
     if (by == nullptr) by = covey::detail::rdma_service::of(calls).setup.transport;
     if (by == nullptr || what.bytes() < std::max(by->least_bytes(), covey::detail::rdma_min_bytes)) co_return false;
-    const std::string why = co_await why_not_direct(std::move(by));
-    co_return why.empty();
+    co_return (co_await why_not_direct(std::move(by))).empty();
 }
 
 COVEY_INLINE task<std::shared_ptr<const device_content>> get_on_device(std::shared_ptr<object_state> of, device on) {

@@ -113,8 +113,7 @@ public:
             const log::found found = self->m_changes.read(at, event);
             if (found == log::found::end) co_return;
             if (found == log::found::nothing) {
-                const auto woken = co_await covey::detail::unless_stopped(self->m_changes.more_than(seen));
-                if (!woken) co_yield stopped{};
+                if (!co_await covey::detail::unless_stopped(self->m_changes.more_than(seen))) co_yield stopped{};
                 continue;
             }
             membership_change change;

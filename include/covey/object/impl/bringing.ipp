@@ -81,8 +81,7 @@ inline task<object_answer> find_object(context& ctx, object_question q) {
 inline task<landed> read_object(object_id id, std::uint64_t part, std::uint64_t place) {
     const std::shared_ptr<object_state> object = objects::of(calls_of(co_await get_context()))->find(id);
     if (object == nullptr) co_return landed(place, {}, nullptr);
-    auto found = co_await object->part(static_cast<std::size_t>(part));
-    auto& [bytes, keeper] = found;
+    auto [bytes, keeper] = co_await object->part(static_cast<std::size_t>(part));
     co_return landed(place, bytes, std::move(keeper));
 }
 
@@ -292,8 +291,7 @@ private:
         if (m_is_exposed) {
             co_await from.writes.wait();
         } else {
-            const auto first = co_await when_any(from.writes.wait(), schedule_after(std::chrono::seconds(1)));
-            if (first.index() != 0) to.give_up();
+            if ((co_await when_any(from.writes.wait(), schedule_after(std::chrono::seconds(1)))).index() != 0) to.give_up();
         }
         if (failure != nullptr) std::rethrow_exception(failure);
     }

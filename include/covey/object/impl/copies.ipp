@@ -65,8 +65,7 @@ COVEY_INLINE task<void> hand_over(std::shared_ptr<objects> all) {
     constexpr std::size_t heirs_most = 8, at_once = 16;
     call_service& calls = calls_of(co_await get_context());
     co_await pending_join::wait();
-    task<void> replacing = replicas::hand_over(all, all->referenced_by_others());
-    co_await std::move(replacing);
+    co_await replicas::hand_over(all, all->referenced_by_others());
     std::vector<peer_id> heirs;
     // Meanwhile there may be new references. Handles that are on their way come within a second, or never.
     for (int waits = 0; waits < 100;) {

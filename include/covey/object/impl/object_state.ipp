@@ -103,8 +103,7 @@ COVEY_INLINE task<std::pair<bytes_view, std::shared_ptr<const void>>> object_sta
     if (spilled != nullptr) {  // whoever reads it needs it but once, so it takes no room in the store
         const object_part where = object_part::at(index, spilled->bytes->size());
         std::shared_ptr<std::byte[]> bytes = std::make_shared_for_overwrite<std::byte[]>(where.bytes);
-        auto read = [&] { spilled->bytes->read(index, bytes.get()); };
-        if (where.bytes != 0) co_await blocking(read);
+        if (where.bytes != 0) co_await blocking([&] { spilled->bytes->read(index, bytes.get()); });
         const bytes_view seen(bytes.get(), where.bytes);
         co_return std::pair<bytes_view, std::shared_ptr<const void>>(seen, std::move(bytes));
     }
@@ -227,8 +226,7 @@ COVEY_INLINE task<std::shared_ptr<const content>> object_state::restore(std::sha
         memory = {};
     }
     if (memory.data == nullptr) {  // memory and disk are full: then it is seen where it lies
-        auto map = [&] { return spilled_bytes::map(from->bytes); };
-        std::shared_ptr<const std::byte> mapped = co_await blocking(map);
+        std::shared_ptr<const std::byte> mapped = co_await blocking([&] { return spilled_bytes::map(from->bytes); });
         std::byte* const data = const_cast<std::byte*>(mapped.get());  // which nobody writes
         co_return std::make_shared<const content>(object_memory{data, size, std::move(mapped), nullptr}, from->inner);
     }
@@ -244,8 +242,7 @@ COVEY_INLINE task<std::shared_ptr<const content>> object_state::restore(std::sha
     object_memory memory = co_await take_memory(self->bytes());
     std::atomic<bool> is_whole{true};
     const auto read = [&](std::size_t i, object_part where) -> task<void> {
-        const auto found = co_await from->read(i);
-        const auto& [bytes, keeper] = found;
+        const auto [bytes, keeper] = co_await from->read(i);
         if (bytes.size() != where.bytes) is_whole = false;
         if (!is_whole) co_return;
         memory.back(where.first + where.bytes);

@@ -13,8 +13,7 @@ task<void> own_process::start(request create, double cores) {
     } catch (const unavailable& e) {
         throw error(errc::unknown_function, std::string("this host cannot run Python: ") + e.what());
     }
-    const reply answer = co_await call(std::move(create));
-    check(answer);
+    check(co_await call(std::move(create)));
 }
 
 task<reply> own_process::call(request what) const {

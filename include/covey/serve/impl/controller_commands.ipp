@@ -13,8 +13,7 @@ COVEY_INLINE task<answer> controller::receive(std::string name, std::uint64_t id
     if (self == nullptr || self->m_closed.is_set()) co_return out;
     if (self->m_id == id) {
         task<void> handling = std::visit([&](auto& each) { return self->handle(std::move(each), &out); }, what);
-        const auto first = co_await when_any(std::move(handling), self->m_closed.wait());
-        if (first.index() == 1) co_return out;
+        if ((co_await when_any(std::move(handling), self->m_closed.wait())).index() == 1) co_return out;
     } else {
         out.failed = was_stopped(name);
     }

@@ -293,8 +293,7 @@ COVEY_INLINE bool probe(const shared_ref& to) {
 
 COVEY_INLINE task<bool> probe_afresh(shared_ref to) {
     const task_context& here = co_await get_context();
-    const std::shared_ptr<router> own = router::of(here, to);
-    co_return co_await own->probe_afresh();
+    co_return co_await router::of(here, to)->probe_afresh();
 }
 
 COVEY_INLINE request::request(const task_context& caller, const shared_ref& to, std::uint64_t key, const call_options& options)

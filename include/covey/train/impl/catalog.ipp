@@ -29,8 +29,7 @@ COVEY_INLINE task<std::optional<manifest>> catalog::newest() const {
     for (const checkpoint_folder& folder : co_await list_folders(m_root)) {
         if (!folder.is_complete) continue;
         try {
-            const std::shared_ptr<checkpoint_reader> reader = co_await checkpoint_reader::open(m_root, folder.name);
-            co_return reader->contents();
+            co_return (co_await checkpoint_reader::open(m_root, folder.name))->contents();
         } catch (const storage::corrupt&) {
             found.emplace();
         }

@@ -26,8 +26,7 @@ COVEY_INLINE task<void> checkpoint_writer::claim(writer_id owner, bool allows_ch
 }
 
 COVEY_INLINE task<void> checkpoint_writer::check_shared(writer_id owner) {
-    const std::optional<writer_id> holder = co_await read_marker(m_root, m_generation);
-    if (holder == owner) co_return;
+    if (co_await read_marker(m_root, m_generation) == owner) co_return;
     throw storage::storage_error("the ranks do not see the same " + m_root.location() +
                                  ", or another run is using it; checkpoints need a shared directory or S3");
 }

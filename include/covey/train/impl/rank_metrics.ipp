@@ -48,8 +48,7 @@ COVEY_INLINE task<void> rank_metrics::exchange(const cpu_group* group, metrics* 
     }
     step_map taken;
     if (group->rank() == 0) take_new_steps(own, taken);
-    const std::string text = co_await broadcast_text(group, encode_text(taken), 0);
-    taken = wire::decode<step_map>(as_bytes_view(text));
+    taken = wire::decode<step_map>(as_bytes_view(co_await broadcast_text(group, encode_text(taken), 0)));
     take_new_steps(own, taken);
     const std::vector<std::string> by_rank = co_await gather_texts(group, encode_text(own));
 

@@ -64,8 +64,7 @@ task<void> serve_put(std::uint64_t run, std::string key, state_bytes state) {
 
 task<state_bytes> serve_get(std::uint64_t run, std::string key) {
     const std::shared_ptr<coordinator> shared = study_registry::find(co_await get_context(), run);
-    std::optional<state_bytes> stored = co_await read_state(shared->checkpoints(false), std::move(key));
-    co_return std::move(stored).value();
+    co_return (co_await read_state(shared->checkpoints(false), std::move(key))).value();
 }
 
 }  // namespace covey::tune::detail

@@ -30,20 +30,13 @@ inline task<team_answer> take_shards(std::uint32_t rank, team_commit what) {
     co_return co_await record->contribute(rank, std::move(what));
 }
 
-inline task<team_state> tell_state(std::uint64_t team, std::uint64_t epoch) {
-    const std::shared_ptr<team_record> record = co_await find_team(team);
-    co_return record->last(epoch);
-}
+inline task<team_state> tell_state(std::uint64_t team, std::uint64_t epoch) { co_return (co_await find_team(team))->last(epoch); }
 
 inline task<shard_plan> plan_shards(team_epoch epoch, std::uint64_t schema, std::optional<std::vector<std::string>> keys) {
-    const std::shared_ptr<team_record> record = co_await find_team(epoch.team);
-    co_return record->plan(epoch.number, epoch.rank, schema, keys);
+    co_return (co_await find_team(epoch.team))->plan(epoch.number, epoch.rank, schema, keys);
 }
 
-inline task<bool> report_lost_commit(std::uint64_t team, std::uint64_t epoch) {
-    const std::shared_ptr<team_record> record = co_await find_team(team);
-    co_return record->note_loss(epoch);
-}
+inline task<bool> report_lost_commit(std::uint64_t team, std::uint64_t epoch) { co_return (co_await find_team(team))->note_loss(epoch); }
 
 /// All those calls may be repeated, because commits have numbers.
 inline call_options at_leader(peer_id leader) { return on(leader, {.idempotent = true}); }

@@ -104,8 +104,7 @@ void hold_until_end(const task_context& here, std::shared_ptr<const void> resour
 namespace {
 
 task<process> handle_of(task<actor<process_actor>> starting, command_spec spec) {
-    actor<process_actor> there = co_await std::move(starting);
-    co_return process(link_to(std::move(there), spec));
+    co_return process(link_to(co_await std::move(starting), spec));
 }
 
 }  // namespace

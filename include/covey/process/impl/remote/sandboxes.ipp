@@ -50,8 +50,7 @@ task<actor<process_actor>> sandbox_actor::start(context& call, command what, boo
     prepared.wanted.fixed.what = transfer.what;
     prepared.wanted.fixed.file_mode = transfer.mode;
     prepared.wanted.fixed.file_bytes = transfer.bytes;
-    const std::shared_ptr<link> running = co_await start_here(std::move(prepared));
-    co_return co_await share_link(call.self(), running);
+    co_return co_await share_link(call.self(), co_await start_here(std::move(prepared)));
 }
 
 // NOLINTNEXTLINE(cppcoreguidelines-avoid-reference-coroutine-parameters): a context outlives its function
@@ -70,8 +69,7 @@ task<end_reason> sandbox_actor::end(context& call, ending how) {
 
 task<std::shared_ptr<link>> start_inside(actor<sandbox_actor> there, command what, bool is_streamed, file_transfer transfer) {
     check_for_sandbox(what.spec());
-    actor<process_actor> started = co_await there.call<&sandbox_actor::start>(what, is_streamed, transfer);
-    co_return link_to(std::move(started), what.spec());
+    co_return link_to(co_await there.call<&sandbox_actor::start>(what, is_streamed, transfer), what.spec());
 }
 
 }  // namespace covey::detail::processes
