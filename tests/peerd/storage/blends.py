@@ -112,8 +112,8 @@ def links():
     peerd("submit", "--volume", "v=v", PYTHON, "-c", ADD_ROWS, "10", "die")
     quiet = "cd v; mkdir -p images/cat train part; touch images/cat/1 log; ln -s ../images/cat train; ln -s ../n.db ../log part; ln -s /bin ../w ."
     assert "link" not in said("submit", "--volume", "v=v", "--volume", "w=w", "/bin/sh", "-ec", quiet)
-    assert "in/cat is a link to a folder" in said("submit", "--volume", "v/train=in:ro", "/bin/true")
-    assert "cat is fetched as a link" in said("volume", "get", "v", "train")
+    assert "in/cat is a link to a folder" in peerd("submit", "--volume", "v/train=in:ro", "/bin/true", code=1)
+    assert "cat is a link to a folder" in peerd("volume", "get", "v", "train", code=1) and not Path("train").exists()
     peerd("volume", "get", "v", "part")
     peerd("volume", "get", "v")
     peerd("volume", "put", "copy", "v/part")

@@ -173,7 +173,8 @@ void print_volume_file(storage_client& client, const volumes::volume_store& volu
 volumes::file_set contents_of_folder(const volumes::file_set& files, const std::string& path, const std::string& volume) {
     if (!path.empty()) select_files(files, path, volume);
     if (const std::string link = volumes::find_link_to_other_folder(files, path); !link.empty())
-        warn_user(link, " is fetched as a link, without the folder that it leads to; fetch the folder around both");
+        throw_failure(failure_code::bad_argument, printable(link) + " is a link to a folder that would be missing",
+                      "fetch the folder around both");
     return volumes::files_below(files, path);
 }
 

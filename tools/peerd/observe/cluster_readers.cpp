@@ -136,7 +136,8 @@ nlohmann::json shown_app(const std::string& name, const app_definition& app, con
     const access_rules rules = declared_rules(current);
     nlohmann::json gateways = nlohmann::json::array(), replicas = nlohmann::json::array();
     const char* const scheme = rules.is_tcp ? "tcp://" : rules.needs_tls ? "https://" : "http://";
-    for (const gateway_address& each : app.gateways) gateways.push_back({{"machine", each.machine}, {"url", scheme + each.listen + rules.prefix}});
+    for (const gateway_address& each : app.gateways)
+        gateways.push_back({{"machine", each.machine}, {"url", scheme + each.listen + rules.prefix}});
     for (const replica_status& each : details.replicas)
         replicas.push_back({{"id", each.id}, {"machine", each.machine}, {"build", each.build}, {"state", state_name(each.state)}});
     const std::string program = current.build.argv.empty() ? std::string() : current.build.argv[0];

@@ -268,9 +268,6 @@ covey::task<void> job_volumes::share::make_volume(std::optional<mounted_volume>*
     set_waiting(around.source);
     around.log = m_writer->log;
     if (folder != nullptr) around.log = [&all = m_owner.m_folders, folder](const std::string& line) { all.log(*folder, line); };
-    around.warn_of_link = [weak = weak_from_this()](const std::string& line) {
-        if (const std::shared_ptr<share> self = weak.lock()) self->warn(line);
-    };
     around.find_pins = [&records, name = how.name] { return records.self().run(read_volume_pins(&records, name)); };
     if (!m_is_alone) {
         around.is_own_work = [&records](const volumes::volume_store& volume, std::set<std::string> paths) {

@@ -98,8 +98,9 @@ volumes::file_set mounted_volume::select_folder(const volumes::file_set& files) 
     }
     if (!is_folder) throw_failure(failure_code::bad_argument, name + " is not a folder in it", "mount the folder around it");
     if (const std::string link = volumes::find_link_to_other_folder(files, m_folder); !link.empty() && !m_fetched_version)
-        m_around.warn_of_link(shown_path_of(stored_path_of(link)) + " is a link to a folder of the volume " + m_how.name +
-                              " that this mount lacks; mount the folder around both");
+        throw_failure(failure_code::bad_argument,
+                      shown_path_of(stored_path_of(link)) + " is a link to a folder of the volume " + m_how.name + " that this mount lacks",
+                      "mount the folder around both");
     const volumes::file_entry* const own = volumes::find_file(files, m_folder);
     m_top_mode = own != nullptr ? std::optional(own->mode) : std::nullopt;
     if (own != nullptr || volumes::has_files_below(files, m_folder)) return volumes::files_below(files, m_folder);

@@ -37,7 +37,6 @@ public:
 
     struct surroundings {
         logger log;
-        logger warn_of_link;  ///< which leads nowhere
         std::function<std::vector<std::uint64_t>()> find_pins;
         /// Not empty: other daemons commit for the same job. It returns true if only they have changed those paths. Blocks.
         std::function<bool(const volumes::volume_store&, std::set<std::string>)> is_own_work;
