@@ -145,8 +145,7 @@ COVEY_INLINE task<void> peer::wait_until_joined(time_span limit) {
 }
 
 COVEY_INLINE task<void> peer::wait_for_members(std::size_t n, time_span limit) {
-    const auto are_enough = [this, n] { return members().size() >= n; };
-    if (!co_await detail::wait_for_membership(this, are_enough, limit)) {
+    if (!co_await detail::wait_for_membership(this, [this, n] { return members().size() >= n; }, limit)) {
         throw error(errc::timed_out, detail::concat({members().size(), " of ", n, " members had joined after ",
                                                      std::chrono::duration_cast<std::chrono::milliseconds>(limit).count(), " ms"}));
     }

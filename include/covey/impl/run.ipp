@@ -246,8 +246,7 @@ inline task<int> main_job(peer& self, unique_function<task<int>(peer&)>& main_ta
     const char* const text = std::getenv("COVEY_PEERS");
     const std::size_t peers =
         text != nullptr && *text != '\0' ? std::max<std::size_t>(1, parse_count(text, "peers in COVEY_PEERS", 0, 2'000'000)) : 0;
-    const auto are_there = [&] { return are_all_there(self.members(), peers); };
-    if (!co_await wait_for_membership(&self, are_there, std::chrono::seconds(30))) {
+    if (!co_await wait_for_membership(&self, [&] { return are_all_there(self.members(), peers); }, std::chrono::seconds(30))) {
         self.env().log(log_level::warning, detail::concat({"starting with fewer peers than asked for: ", self.members().size(),
                                                            " members (including GPU processes) joined within 30 s"}));
     }

@@ -124,7 +124,8 @@ covey::task<std::string> end_work_of(job_service& service, std::string user, std
     for (const auto& each : apps) co_await erase_app(records, each.first);
     co_await refresh_daemons(records);
     std::size_t job_count = 0;
-    for (const auto& each : co_await records.list(active_jobs_prefix + own)) {
+    const auto active = co_await records.list(active_jobs_prefix + own);
+    for (const auto& each : active) {
         std::string id = each.first.substr(std::string_view(active_jobs_prefix).size());
         if (is_batch_id(id)) continue;
         co_await service.stop(std::move(id), by);

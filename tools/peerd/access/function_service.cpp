@@ -159,8 +159,7 @@ covey::task<nlohmann::json> function_service::read_and_run(int client) {
 }
 
 covey::task<nlohmann::json> function_service::order_volumes(std::string replica, volume_action action) {
-    const volume_order order{action, std::move(replica), false, 3'600'000};
-    const volume_answer done = co_await m_volumes.control(order);
+    const volume_answer done = co_await m_volumes.control(volume_order{action, std::move(replica), false, 3'600'000});
     nlohmann::json result;
     result["failure"] = done.failure;
     result["losses"] = nlohmann::json::array();

@@ -48,8 +48,7 @@ covey::task<nlohmann::json> use_handle(covey::storage::store blobs, std::string 
     const bool has_ended = co_await calls.has_ended(key);
     found["done"] = has_ended;
     if (verb == "cancel" && !has_ended) {
-        const nlohmann::json cancelled = covey::wire::to_json(spawned::outcome{499, "the call was cancelled", {}});
-        co_await calls.finish(key, cancelled);
+        co_await calls.finish(key, covey::wire::to_json(spawned::outcome{499, "the call was cancelled", {}}));
     } else if (verb == "result" && has_ended) {
         nlohmann::json outcome = co_await calls.read_outcome(key);
         if (has_max_depth(outcome, 200) && outcome.dump().size() <= stored_calls::max_bytes) found["outcome"] = std::move(outcome);
@@ -85,7 +84,8 @@ covey::task<nlohmann::json> stored_calls::use(std::string app, const function_re
     }
     if (verb == "end_run") {
         const covey::storage::store state = own.sub("run");
-        for (const std::string& each : co_await state.list()) co_await state.remove(each);
+        const auto keys = co_await state.list();
+        for (const std::string& each : keys) co_await state.remove(each);
     }
     co_return nlohmann::json();
 }

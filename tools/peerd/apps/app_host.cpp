@@ -353,7 +353,8 @@ void add_contents(app_snapshot& snapshot, program_store& programs) {
 
 covey::task<void> check_new_token(record_store& records, const std::string& secret, const std::string& value) {
     if (std::ranges::none_of(tokens_in(value), is_weak_token)) co_return;
-    for (const auto& [name, entry] : decode_catalog(co_await records.list(std::string(apps_prefix)))) {
+    const auto stored = decode_catalog(co_await records.list(std::string(apps_prefix)));
+    for (const auto& [name, entry] : stored) {
         if (entry.current && entry.current->versions[0].secret_of_token() == secret &&
             std::ranges::any_of(entry.current->gateways, &gateway_address::is_exposed))
             throw_failure(failure_code::bad_argument, "an app has this secret as its token, and " + std::string(weak_token_cause),

@@ -47,7 +47,8 @@ bool is_time_of_firing(std::string_view rest) {
 
 /// Returns the id of a queued or running job of a firing other than `pending`, or of a manual run, or an empty text.
 covey::task<std::string> unfinished_run(record_store& records, std::string name, std::int64_t pending) {
-    for (const auto& each : co_await records.list(active_jobs_prefix + name + "-")) {
+    const auto active = co_await records.list(active_jobs_prefix + name + "-");
+    for (const auto& each : active) {
         std::string id = each.first.substr(std::string_view(active_jobs_prefix).size());
         if (id.starts_with(scheduled_job_id(name, pending))) continue;
         if (is_time_of_firing(std::string_view(id).substr(name.size())) || is_manual_run(id, name)) co_return id;

@@ -488,8 +488,7 @@ covey::task<record_result> execute_records(covey::context& ctx, record_request r
 covey::task<record_result> relay_records(covey::context& ctx, std::uint64_t store, record_request request) {
     const record_store& own = record_store::of_peer();
     own.require_daemon(ctx);
-    const leader_path direct{own.leader_of(store), 0};
-    co_return co_await own.m_state->ask_leader(direct, request);
+    co_return co_await own.m_state->ask_leader(leader_path{own.leader_of(store), 0}, request);
 }
 
 }  // namespace peerd

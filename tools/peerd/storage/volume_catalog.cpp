@@ -245,7 +245,8 @@ covey::task<std::vector<storage_site>> survey_storage(covey::context& ctx) {
     auto& records = state_service<record_store>();
     const std::string prefix(volume_records);
     std::vector<storage_site> sites = co_await ask_all_sites("");
-    for (const auto& each : co_await records.list(prefix)) {
+    const auto homes = co_await records.list(prefix);
+    for (const auto& each : homes) {
         if (!who.owns(each.first.substr(prefix.size()))) continue;
         storage_site home = decode_volume_home(each.second.value);
         home.failure = "it is not running, and has the volume " + who.shown(each.first.substr(prefix.size()));
@@ -280,7 +281,8 @@ covey::task<std::vector<std::uint64_t>> find_volume_pins(covey::context& ctx, st
 
 covey::task<std::vector<std::uint64_t>> read_volume_pins(record_store* records, std::string name) {
     std::vector<std::uint64_t> pins;
-    for (const volume_user& user : co_await read_volume_users(*records)) {
+    const auto users = co_await read_volume_users(*records);
+    for (const volume_user& user : users) {
         for (const volume_mount& each : volume_mounts(user.settings)) {
             if (each.name == name && each.version) pins.push_back(*each.version);
         }

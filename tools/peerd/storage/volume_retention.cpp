@@ -64,7 +64,8 @@ covey::task<void> job_volumes::expire(std::string name) {
         co_await refuse_volume_users(caller(), name, {});
         co_await storage.create(volumes::deleting_key, covey::bytes_view());
     }
-    for (const std::string& each : co_await storage.list()) {
+    const auto keys = co_await storage.list();
+    for (const std::string& each : keys) {
         if (each != volumes::deleting_key) co_await storage.remove(each);
     }
     co_await storage.remove(volumes::deleting_key);

@@ -176,7 +176,8 @@ task<result> send_kill(call_ptr creation, std::string identity) {
     const result_ptr created = co_await creation->ended();
     if (created->is != status::returned) co_return result();
     const auto to = std::get<covey::actor<instance>>(created->data.handles.at(0));
-    for (const covey::peer_id each : co_await hosts_of(to)) {
+    const auto hosts = co_await hosts_of(to);
+    for (const covey::peer_id each : hosts) {
         if (co_await kill_on(each, identity)) break;
     }
     co_await end_lost_actor(to);
@@ -184,7 +185,8 @@ task<result> send_kill(call_ptr creation, std::string identity) {
 }
 
 task<result> send_kill_everywhere(std::string identity) {
-    for (const covey::peer_id each : worker_peers(*co_await own_calls())) co_await kill_on(each, identity);
+    const auto hosts = worker_peers(*co_await own_calls());
+    for (const covey::peer_id each : hosts) co_await kill_on(each, identity);
     co_return result();
 }
 
@@ -226,7 +228,8 @@ task<result> send_find(std::string name) {
     if (!found) co_return with_status(status::ended);
     result made = with_handle(*found);
     for (int round = 0; round < 2; ++round) {
-        for (const covey::peer_id each : co_await hosts_of(*found)) {
+        const auto hosts = co_await hosts_of(*found);
+        for (const covey::peer_id each : hosts) {
             try {
                 made.data.bytes = co_await covey::remote(covey::on(each), covey::control_fn<describe_resident>(), name);
             } catch (const covey::error&) {

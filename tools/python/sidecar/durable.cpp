@@ -92,7 +92,8 @@ covey::task<fields> use_dict(operation asked) {
         std::optional<std::string> value = co_await entries.get(given.at(1));
         if (value) found.push_back(std::move(*value));
     } else {
-        for (auto& each : co_await entries.items()) {
+        auto all = co_await entries.items();
+        for (auto& each : all) {
             found.push_back(std::move(each.first));
             found.push_back(std::move(each.second));
         }

@@ -354,8 +354,7 @@ COVEY_INLINE task<void> actor_state::wait_for_room() {
             concat({name(), " would deadlock: it calls tell() on itself with a full mailbox; raise actor_options::mailbox"});
         throw refusal(errc::deadlock_suspected, why, m_home->self());
     }
-    const wait_subject subject{.actor = this};
-    co_await wait_for_mailbox(&all_at(*m_home).waits(), &room(), subject);
+    co_await wait_for_mailbox(&all_at(*m_home).waits(), &room(), wait_subject{.actor = this});
 }
 
 COVEY_INLINE void actor_state::work(letter* first) noexcept {

@@ -103,7 +103,8 @@ private:
             if (std::erase(peers, m_calls.self()) != 0) m_search.add_report(m_calls.self(), wait_collector(m_calls).take_edges());
             std::erase(peers, peer_id{});  // the peer of a named actor is not always known
             if (peers.empty()) continue;
-            for (auto& each : co_await try_on_every(options, peers, control_fn<report_wait_edges>())) {
+            auto reports = co_await try_on_every(options, peers, control_fn<report_wait_edges>());
+            for (auto& each : reports) {
                 if (each.has_value()) m_search.add_report(each.peer, std::move(*each));
             }
         }

@@ -52,7 +52,8 @@ COVEY_INLINE task<std::shared_ptr<named_handle>> get_virtual(const actor_maker& 
 COVEY_INLINE task<std::vector<name_info>> tell_names() {
     constexpr std::size_t names_most = 10'000;
     std::vector<name_info> all;
-    for (const std::shared_ptr<named_actor>& each : names::of(calls_of(co_await get_context()))->all_here()) {
+    const auto hosted = names::of(calls_of(co_await get_context()))->all_here();
+    for (const std::shared_ptr<named_actor>& each : hosted) {
         if (all.size() == names_most) break;
         const std::shared_ptr<const name_record> r = each->record();
         all.push_back({r->name, each->type_name(), r->starts, r->plan.replicas, r->keepers});

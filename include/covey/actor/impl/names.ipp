@@ -433,8 +433,7 @@ COVEY_INLINE task<tenure> names::claim_new(std::shared_ptr<names> self, std::str
         const bool has_enough = 2 * granted.size() > keepers.size() && (!main || std::ranges::count(granted, main) != 0);
         if (full.empty() && refused.is == name_answer::state::unknown && has_enough) co_return wanted;
         if (!granted.empty()) {
-            const call_options soon{.deadline = std::chrono::seconds(1)};
-            co_await try_on_every(soon, granted, control_fn<withdraw_name>(), name, wanted);
+            co_await try_on_every(call_options{.deadline = std::chrono::seconds(1)}, granted, control_fn<withdraw_name>(), name, wanted);
         }
         if (refused.is == name_answer::state::held || refused.is == name_answer::state::vacant) {
             // This keeper may be the last to learn that the actor was stopped.

@@ -82,7 +82,8 @@ COVEY_INLINE task<void> names::hand_over_records(std::shared_ptr<names> self) {
     std::set<peer_id> replaced_by;
     if (!holders.empty()) {
         const std::vector<peer_id> asked(holders.begin(), holders.end());
-        for (const auto& each : co_await try_on_every(soon, asked, control_fn<replace_name_keeper>(), self->m_here)) {
+        const auto answers = co_await try_on_every(soon, asked, control_fn<replace_name_keeper>(), self->m_here);
+        for (const auto& each : answers) {
             if (each.has_value()) replaced_by.insert(each.peer);
         }
     }
@@ -105,7 +106,8 @@ COVEY_INLINE task<void> names::hand_over_records(std::shared_ptr<names> self) {
             const call_options in_time{.deadline = limit_for_record(soon.deadline, record)};
             if (!keepers.empty()) sending.push_back(try_on_every(in_time, keepers, control_fn<put_name>(), record));
         }
-        for (const auto& answers : co_await when_all(std::move(sending))) {
+        const auto sent = co_await when_all(std::move(sending));
+        for (const auto& answers : sent) {
             for (const auto& each : answers) {
                 if (!each.has_value()) silent.insert(each.peer);
             }

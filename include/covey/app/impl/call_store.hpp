@@ -84,13 +84,15 @@ public:
     }
 
     task<void> remove_pending(std::string key) const {
-        for (const std::string& each : co_await m_blobs.list("attempts/" + key + "/")) co_await m_blobs.remove(each);
+        const auto attempts = co_await m_blobs.list("attempts/" + key + "/");
+        for (const std::string& each : attempts) co_await m_blobs.remove(each);
         co_await m_blobs.remove("pending/" + key);
     }
 
     task<void> remove_expired(duration retention) const {
         const std::string limit = expiry_prefix(now_ms() - retention / std::chrono::milliseconds(1));
-        for (const std::string& mark : co_await m_blobs.list("ended/")) {
+        const auto marks = co_await m_blobs.list("ended/");
+        for (const std::string& mark : marks) {
             if (mark >= limit) break;
             const std::string key = mark.substr(limit.size());
             // A replica may have died between a mark and its outcome, so that the call has ended much later.

@@ -249,7 +249,8 @@ inline task<std::vector<expression>> read_key_sets(const slice_group* rows, cons
     std::map<std::size_t, arrow::ArrayVector> values;
     for (const slice& each : rows->slices) {
         *last_owner = each.data.owner();
-        for (const batch& some : co_await fetch_slice(each, schema, false)) {
+        const auto batches = co_await fetch_slice(each, schema, false);
+        for (const batch& some : batches) {
             for (const auto& entry : *columns) values[entry.first].push_back(some->column(entry.second));
         }
     }

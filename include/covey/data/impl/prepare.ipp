@@ -135,8 +135,7 @@ public:
     /// Inspects the source of a write before its stage is bound.
     task<void> inspect(const branch* what, const sink* output) {
         scan_hints hints = hints_for(*what, *output);
-        inspected_scan found = co_await inspect_scan(m_run.get(), what, &hints);
-        m_run->inspected.emplace(&std::get<scan_plan>(what->input), std::move(found));
+        m_run->inspected.emplace(&std::get<scan_plan>(what->input), co_await inspect_scan(m_run.get(), what, &hints));
     }
 
     std::shared_ptr<stage> make_stage(std::size_t number, bound_branches branches) {
@@ -263,8 +262,7 @@ private:
         if (const auto* const scan = std::get_if<scan_plan>(&what->input)) {
             scan_hints hints = hints_for(*what, *output);
             if (m_run->what.stages.back().output.what != sink::kind::file) {
-                inspected_scan found = co_await inspect_scan(m_run.get(), what, &hints);
-                co_return bind_scan(*m_run, *scan, std::move(found), hints);
+                co_return bind_scan(*m_run, *scan, co_await inspect_scan(m_run.get(), what, &hints), hints);
             }
             if (!m_run->inspected.contains(scan)) co_await inspect(what, output);
             co_return bind_scan(*m_run, *scan, m_run->inspected.at(scan), hints);
@@ -395,8 +393,7 @@ inline task<bound_branches> bind_last_stage(execution* run, stage_preparer* prep
 COVEY_INLINE task<std::shared_ptr<stage>> prepare_last_stage(std::shared_ptr<execution> run) {
     co_await list_inputs(run.get());
     stage_preparer preparer(run);
-    bound_branches branches = co_await bind_last_stage(run.get(), &preparer);
-    co_return preparer.make_stage(run->what.stages.size() - 1, std::move(branches));
+    co_return preparer.make_stage(run->what.stages.size() - 1, co_await bind_last_stage(run.get(), &preparer));
 }
 
 }  // namespace covey::data::detail

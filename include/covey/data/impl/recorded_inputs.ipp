@@ -104,7 +104,8 @@ inline task<std::string> find_sample(execution* run, const inspected_scan* scan,
         return remote(fn<find_rows>, from.from, from.format, from.schema, some, hashes);
     };
     std::map<std::uint64_t, std::string> found;
-    for (auto& each : co_await call_for_groups<decltype(found)>(run, &scan->splits, search)) found.merge(each);
+    auto groups = co_await call_for_groups<decltype(found)>(run, &scan->splits, search);
+    for (auto& each : groups) found.merge(each);
     const auto is_found = [&found](std::uint64_t hash) { return hash == 0 || found.contains(hash); };
     const auto whole = std::ranges::find_if(*samples, [&](const row_sample& each) { return std::ranges::all_of(each, is_found); });
     co_return whole == samples->end() ? std::string() : found.at(whole->front());

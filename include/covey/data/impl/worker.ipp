@@ -337,7 +337,8 @@ private:
             const slice_group& side = sides->at(next++);
             const schema_ptr schema = load_schema(side.schema);
             for (const slice& each : side.slices) {
-                for (const batch& rows : co_await m_input.fetch_one(schema, each)) m_operators[i]->push(rows);
+                const auto batches = co_await m_input.fetch_one(schema, each);
+                for (const batch& rows : batches) m_operators[i]->push(rows);
             }
         }
     }

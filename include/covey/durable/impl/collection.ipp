@@ -56,8 +56,7 @@ byte_buffer names_blob(std::string_view names) {
 /// A collection without names takes those of this program.
 task<void> check_names(storage::store store, std::string_view names) {
     if (names.empty()) co_return;
-    const byte_buffer own = names_blob(names);
-    if (co_await store.create(names_key, own.view())) co_return;
+    if (co_await store.create(names_key, names_blob(names).view())) co_return;
     const std::optional<storage::bytes> stored = co_await store.get(names_key);
     byte_reader in(stored ? bytes_view(*stored) : bytes_view());
     try {
@@ -67,8 +66,7 @@ task<void> check_names(storage::store store, std::string_view names) {
     }
     const std::string_view recorded = as_text(in.raw(in.left()));
     const std::string merged = reconcile_names(recorded, names, store.location());
-    const byte_buffer blob = names_blob(merged);
-    if (merged != recorded) co_await store.put(names_key, blob.view());
+    if (merged != recorded) co_await store.put(names_key, names_blob(merged).view());
 }
 
 task<void> check_pushed(task<reply> pending, std::uint64_t capacity) {
@@ -176,8 +174,7 @@ task<reply> collection::send(collection self, std::shared_ptr<request> asked) {
             if (!host) {
                 const std::string identity = sortable(self.m_place.options.token) + self.m_place.store.location();
                 const std::string name = "covey.durable." + util::to_hex(sha256(as_bytes_view(identity)).substr(0, 16));
-                const actor_options options{.target = here, .name = name, .restarts = 10};
-                host = co_await get_or_spawn<collection_host>(options, self.m_place);
+                host = co_await get_or_spawn<collection_host>(actor_options{.target = here, .name = name, .restarts = 10}, self.m_place);
                 self.m_connection->set(here, host);
             }
             co_return co_await host.call<&collection_host::serve>(*asked);

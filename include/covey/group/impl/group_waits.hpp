@@ -90,7 +90,8 @@ private:
             peers.push_back(group->who().members[(group->rank() + i) % group->ranks()]);
         progress found{m_calls.env().now(), {}};
         const call_options options{.deadline = min_wait};
-        for (auto& each : co_await try_on_every(options, peers, control_fn<count_collectives>(), group->who().token)) {
+        auto answers = co_await try_on_every(options, peers, control_fn<count_collectives>(), group->who().token);
+        for (auto& each : answers) {
             std::optional<std::uint64_t>& count = found.called[group->rank_of(each.peer)];
             if (each.has_value()) count = *each;
         }

@@ -82,7 +82,8 @@ COVEY_INLINE task<std::vector<mesh::member_keys>> key_service::ask_all(net::link
         std::vector<task<mesh::member_keys>> some;
         for (std::size_t i = first; i < std::min(first + at_once, members.size()); ++i)
             some.push_back(ask(links, members[i], self, change));
-        for (mesh::member_keys& m : co_await when_all(std::move(some))) results.push_back(std::move(m));
+        auto answered = co_await when_all(std::move(some));
+        for (mesh::member_keys& m : answered) results.push_back(std::move(m));
     }
     co_return results;
 }

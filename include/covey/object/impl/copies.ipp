@@ -54,8 +54,7 @@ inline task<void> give_to_heir(std::shared_ptr<object_state> object, peer_id to)
     try {
         std::vector<any_object> inner;
         for (const std::shared_ptr<object_state>& each : object->inner()) inner.push_back({each});
-        const any_object what{object};
-        co_await remote(on(to), control_fn<keep_copy>(), what, inner);
+        co_await remote(on(to), control_fn<keep_copy>(), any_object{object}, inner);
     } catch (const std::exception& e) {
         calls.env().log(log_level::warning, concat({"object handoff to ", to_string(to), " failed: ", e.what()}));
     }

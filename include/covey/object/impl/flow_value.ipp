@@ -89,7 +89,8 @@ COVEY_INLINE task<std::vector<lost_input>> flow_reader::fetch(std::uint64_t shar
     std::vector<task<std::vector<lost_input>>> fetches;
     fetches.reserve(lanes.size());
     for (std::vector<std::size_t>& lane : lanes) fetches.push_back(fetch_some(std::move(lane)));
-    for (const std::vector<lost_input>& some : co_await when_all(std::move(fetches))) lost.insert(lost.end(), some.begin(), some.end());
+    const auto lost_by_lane = co_await when_all(std::move(fetches));
+    for (const std::vector<lost_input>& some : lost_by_lane) lost.insert(lost.end(), some.begin(), some.end());
     co_return lost;
 }
 

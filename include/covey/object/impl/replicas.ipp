@@ -384,7 +384,8 @@ COVEY_INLINE task<void> replicas::hand_over(std::shared_ptr<objects> home, uniqu
     const call_options options{.deadline = std::chrono::seconds(5)};
     const std::vector<peer_id> asked(primaries.begin(), primaries.end());
     if (!asked.empty()) {
-        for (const auto& each : co_await try_on_every(options, asked, control_fn<replace_object_keeper>(), home->self())) {
+        const auto answers = co_await try_on_every(options, asked, control_fn<replace_object_keeper>(), home->self());
+        for (const auto& each : answers) {
             if (!each.has_value() || !each.value()) primaries.erase(each.peer);
         }
     }

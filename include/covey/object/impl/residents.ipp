@@ -132,7 +132,8 @@ inline task<std::size_t> ask_neighbours() {
     std::vector<task<std::size_t>> questions;
     for (auto& [who, objects] : by_peer) questions.push_back(ask_to_let_go(who, std::move(objects)));
     std::size_t n = 0;
-    for (const std::size_t each : co_await when_all(std::move(questions))) n += each;
+    const auto counts = co_await when_all(std::move(questions));
+    for (const std::size_t each : counts) n += each;
     co_return n;
 }
 

@@ -95,8 +95,7 @@ COVEY_INLINE task<void> deadlock_detector::check_until_quiet() {
     std::set<std::uint64_t> suspects;
     while (!report().waiters.empty()) {
         const std::vector<peer_id> peers = m_calls.in_reach();
-        const call_options options{.deadline = 2 * period};
-        auto answers = co_await try_on_every(options, peers, control_fn<report_resource_waits>());
+        auto answers = co_await try_on_every(call_options{.deadline = 2 * period}, peers, control_fn<report_resource_waits>());
         std::vector<resource_waits> reports;
         for (auto& each : answers) {
             if (each.has_value()) reports.push_back(std::move(*each));

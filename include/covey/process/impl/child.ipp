@@ -92,8 +92,7 @@ task<std::shared_ptr<child>> child::start(child_order what) {
     self->m_holds = std::move(what.holds);
     std::vector<descriptor> descriptors = self->open_descriptors(what);
     if (what.sandbox != nullptr) {
-        const message request{.type = message_type::run};
-        co_await what.sandbox->send(request, std::move(descriptors));
+        co_await what.sandbox->send(message{.type = message_type::run}, std::move(descriptors));
     } else {
         self->spawn_agent(std::move(what.wrapper), descriptors);
     }
@@ -218,8 +217,7 @@ task<void> child::conclude(std::optional<message> report) {
 task<void> child::discard_output(std::shared_ptr<enclosure> sandbox, descriptor pipe) {
     std::vector<descriptor> pipes;
     pipes.push_back(std::move(pipe));
-    const message request{.type = message_type::discard};
-    co_await sandbox->send(request, std::move(pipes));
+    co_await sandbox->send(message{.type = message_type::discard}, std::move(pipes));
 }
 
 task<void> child::reap_agent() {

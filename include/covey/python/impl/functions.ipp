@@ -74,8 +74,7 @@ task<reply> call_any_member(candidates peers, request what) {
     if (others.empty()) {
         // A program that a worker has just started is known there first.
         const call_options soon{.deadline = std::chrono::seconds(10)};
-        const std::vector<peer_id> workers = calls.in_reach();
-        const auto answers = co_await try_on_every(soon, workers, control_fn<knows_cpp_member>());
+        const auto answers = co_await try_on_every(soon, calls.in_reach(), control_fn<knows_cpp_member>());
         const bool is_coming = std::ranges::any_of(answers, [](const auto& each) { return each.has_value() && *each; });
         for (const time_point limit = calls.env().now() + std::chrono::seconds(30);
              is_coming && others.empty() && calls.env().now() < limit;) {

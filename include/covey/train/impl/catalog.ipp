@@ -26,7 +26,8 @@ COVEY_INLINE void catalog::throw_taken_over() const {
 
 COVEY_INLINE task<std::optional<manifest>> catalog::newest() const {
     std::optional<manifest> found;
-    for (const checkpoint_folder& folder : co_await list_folders(m_root)) {
+    const auto folders = co_await list_folders(m_root);
+    for (const checkpoint_folder& folder : folders) {
         if (!folder.is_complete) continue;
         try {
             co_return (co_await checkpoint_reader::open(m_root, folder.name))->contents();

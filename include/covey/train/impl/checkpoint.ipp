@@ -126,7 +126,8 @@ COVEY_INLINE task<std::vector<std::byte>> saved_checkpoint::read(saved_checkpoin
 
 COVEY_INLINE task<std::vector<saved_checkpoint>> list_checkpoints(storage::store from) {
     std::vector<saved_checkpoint> complete;
-    for (const detail::checkpoint_folder& folder : co_await detail::list_folders(from)) {
+    const auto folders = co_await detail::list_folders(from);
+    for (const detail::checkpoint_folder& folder : folders) {
         if (!folder.is_complete) continue;
         try {
             complete.emplace_back(co_await detail::checkpoint_reader::open(from, folder.name));

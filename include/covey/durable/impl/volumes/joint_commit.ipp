@@ -128,7 +128,8 @@ task<std::vector<std::string>> complete_joint_commits(std::vector<volume_store*>
     constexpr std::int64_t lifetime_ms = std::int64_t{30} * 24 * 3600 * 1000;
     std::map<std::string, std::vector<announced_part>> commits;
     for (volume_store* const volume : volumes) {
-        for (const std::string& key : co_await volume->storage().list(joint_prefix)) {
+        const auto keys = co_await volume->storage().list(joint_prefix);
+        for (const std::string& key : keys) {
             const std::optional<storage::bytes> stored = co_await volume->storage().get(key);
             if (stored) commits[key].push_back(decode_part(volume, *stored, volume->storage().location() + "/" + key));
         }

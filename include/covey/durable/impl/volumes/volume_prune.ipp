@@ -59,8 +59,7 @@ task<void> renew_chunks(const volume_store* volume, file_changes* changes) {
     }
     for (const auto& each : paths) {
         const storage::bytes data = co_await volume->read_chunk(each.first, each.second);
-        const chunk_name renewed{each.first.hash, epoch};
-        co_await volume->write_chunk(renewed, data);
+        co_await volume->write_chunk(chunk_name{each.first.hash, epoch}, data);
     }
 }
 

@@ -146,7 +146,8 @@ COVEY_INLINE task<std::vector<held_place>> team_leader::look(std::size_t asked_m
         std::vector<task<std::optional<held_place>>> asking;
         const std::size_t last = std::min(whom.size(), next + std::min(asked_at_a_time, most - found.size()));
         for (; next < last; ++next) asking.push_back(ask_for_a_moment(whom[next], m_what->needs));
-        for (std::optional<held_place>& each : co_await when_all(std::move(asking))) {
+        auto said = co_await when_all(std::move(asking));
+        for (std::optional<held_place>& each : said) {
             if (each) found.push_back(std::move(*each));
         }
     }

@@ -96,8 +96,7 @@ task<void> box::forward(descriptor client, std::uint16_t port) {
         inside.open(std::move(ends.own));
         std::vector<descriptor> given;
         given.push_back(std::move(ends.other));
-        const message request{.type = message_type::connect, .values = {port}};
-        co_await send(request, std::move(given));
+        co_await send(message{.type = message_type::connect, .values = {port}}, std::move(given));
         co_await when_all(pass_on(&outside, &inside), pass_on(&inside, &outside));
     } catch (const std::exception&) {}  // the client sees its connection close
     --m_connections;

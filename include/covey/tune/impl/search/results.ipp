@@ -35,7 +35,8 @@ task<std::optional<detail::state_bytes>> read_best_of(std::string location, std:
     if (const std::optional<detail::checkpoint_key> latest = detail::checkpoint_key::parse(last)) {
         const storage::store in = storage::store::open(location);
         const std::string prefix = detail::checkpoint_key::prefix_of(latest->trial);
-        for (const std::string& each : co_await in.list(prefix)) {
+        const auto keys = co_await in.list(prefix);
+        for (const std::string& each : keys) {
             const std::optional<detail::checkpoint_key> found = detail::checkpoint_key::parse(each);
             if (found && found->committed.step < latest->committed.step && detail::is_better_checkpoint(each, best, goal)) best = each;
         }
