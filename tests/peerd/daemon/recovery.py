@@ -143,7 +143,7 @@ def restored_people():
     assert "was removed" in carol("ps", code=1)
     assert [each["name"] for each in admin.json("accounts") if not each["removed"]] == ["admin", "bob", "carol", "one"]
     assert [each["name"] for each in admin.json("accounts") if each["removed"]] == ["gone", "late"]
-    assert [each["name"] for each in admin.json("schedule", "list")] == ["bob~own"]
+    assert [each["name"] for each in admin.json("schedule list")] == ["bob~own"]
 
 
 def other_storage():
