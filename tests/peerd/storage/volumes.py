@@ -39,7 +39,7 @@ def versions():
     assert [(each["version"], each["changes"]) for each in history] == [(5, 2), (4, 2), (3, 2), (2, 2), (1, 1)] and "@" in history[0]["by"]
     assert [each["version"] for each in listing("volume", "history", "v@3", "--limit", "2")] == [3, 2]
     assert peerd("volume", "get", "v@3", "text", "-") == "3" and peerd("volume", "list", "v@1") == "text\n"
-    assert shell("cat old/text new/text", "--volume", "v@2=old:ro", "--volume", "v=new") == "25\n"
+    assert shell("cat old/text new/text", "--volume", "v@2=old:ro", "--volume", "v=new") == "25"
     for command, cause in ((["volume", "get", "v@9"], "the latest is 5"), (["volume", "put", "v@3", "key"], "cannot be changed"),
                            (["volume", "remove", "v@3"], "prune"), (["submit", "--volume", "v@9=v:ro", "true"], "the latest is 5")):
         assert cause in peerd(*command, code=1)

@@ -124,7 +124,8 @@ COVEY_INLINE task<void> tell_named(const actor_handle& to, owning_ptr<named_requ
 
 COVEY_INLINE task<void> wait_for_local_turn(order_ticket* ticket) {
     const stop_token stop = co_await get_stop_token();
-    co_await (stop.stop_requested() ? shield(ticket->wait(), std::chrono::seconds(1)) : ticket->wait());
+    task<void> waiting = stop.stop_requested() ? shield(ticket->wait(), std::chrono::seconds(1)) : ticket->wait();
+    co_await std::move(waiting);
 }
 
 /// Later calls do not wait for it, because the methods that it waits for may depend on them.

@@ -271,7 +271,8 @@ private:
     task<void> start_more() {
         if (m_support.decoder != nullptr || switches_to_ranges()) {
             range_dealer dealer(m_calls, m_map, m_options, std::exchange(m_support, {}));
-            co_await (m_options.idempotent ? unguarded(dealer.run()) : dealer.run());
+            task<void> dealing = m_options.idempotent ? unguarded(dealer.run()) : dealer.run();
+            co_await std::move(dealing);
             if (m_map.source.unsent() == 0) co_return m_is_exhausted.set();
         }
         std::vector<task<void>> all;

@@ -73,7 +73,8 @@ task<reply> serve_request(context* about, request what) {
         if (e.code() != errc::object_lost && !is_out_of_reach(e)) throw;
         co_return reply_of(status::input_lost, e.what(), about->self());
     }
-    reply answer = co_await (is_export ? run_export(std::move(what)) : interpreter(*about, std::move(what)));
+    task<reply> running = is_export ? run_export(std::move(what)) : interpreter(*about, std::move(what));
+    reply answer = co_await std::move(running);
     answer.by = about->self();
     co_return answer;
 }
