@@ -8,7 +8,7 @@ import pickle
 import sys
 import threading
 import time
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Any, NamedTuple
 
 from .. import _environment, _generators
@@ -55,7 +55,7 @@ class Received:
 
     def __init__(self, first: str) -> None:
         self.first, self.function, self.has_siblings = first, None, False
-        self._entry_of = functools.lru_cache(8)(lambda key: _fetch((key,), "its values"))
+        self._entry_of: Callable[[str], Entry] = functools.lru_cache(8)(lambda key: _fetch((key,), "its values"))
         self._mutex, self._thread, self._key = threading.Lock(), threading.local(), ""
         self._imported: dict[Place, Any] = {}
         self._applied: dict[Place, tuple[str, ...]] = {}
