@@ -8,7 +8,7 @@ import pickle
 import sys
 import threading
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from typing import Any, NamedTuple
 
 from .. import _environment, _generators
@@ -42,6 +42,11 @@ def _fetch(keys: tuple[str, ...], title: str) -> Any:
     return pickle.loads(data)
 
 
+def _fetch_entry(key: str) -> Entry:
+    entry: Entry = _fetch((key,), "its values")
+    return entry
+
+
 def reseed() -> None:
     """Replicas that run side by side must not draw the same numbers."""
     _generators.reseed_libraries()
@@ -55,7 +60,7 @@ class Received:
 
     def __init__(self, first: str) -> None:
         self.first, self.function, self.has_siblings = first, None, False
-        self._entry_of: Callable[[str], Entry] = functools.lru_cache(8)(lambda key: _fetch((key,), "its values"))
+        self._entry_of = functools.lru_cache(8)(_fetch_entry)
         self._mutex, self._thread, self._key = threading.Lock(), threading.local(), ""
         self._imported: dict[Place, Any] = {}
         self._applied: dict[Place, tuple[str, ...]] = {}
