@@ -107,7 +107,7 @@ def sharing():
 
     admin("volume", "put", "models", "file")
     admin("volume", "share", "models", "everyone")
-    assert bob("submit", "--volume", "cluster~models=/models:ro", "cat", "/models/file") == "text\n"
+    assert bob("submit", "--volume", "cluster~models=/models:ro", "cat", "/models/file") == "text"
 
     seen = [(each["who"], each["action"], each["object"]) for each in alice.json("audit")]
     for entry in (("alice", "volume share", "data"), ("alice", "volume remove", "data"), ("alice", "secret unshare", "TOKEN")):

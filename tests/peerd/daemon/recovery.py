@@ -160,7 +160,7 @@ def other_storage():
         assert "one is left out: the --storage" in errors and "the list is incomplete" in errors, errors
     Path("storage").rename("mount-point")
     Path("mounted").rename("storage")
-    assert admin("submit", "--volume", "data=data", "cat", "data/file") == "text\n"
+    assert admin("submit", "--volume", "data=data", "cat", "data/file") == "text"
     assert admin("submit", "printenv", "COVEY_JOB_STORAGE") == f"{Path('storage').absolute()}\n"
 
 

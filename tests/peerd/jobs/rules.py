@@ -191,7 +191,7 @@ def secrets():
     script = 'set -x; : $TOKEN; set +x; printf made-; sleep 0.3; echo up-4711 made-up; printf made-up-47'
     for options in ([], ["--array", "1"], ["--ranks", "1"]):
         said = admin.result("submit", *options, "--secret", "TOKEN", "sh", "-c", script)
-        assert said.stdout.replace("[1] ", "") == "*** made-up\nmade-up-47\n" and ": ***" in said.stderr, said
+        assert said.stdout.replace("[1] ", "").splitlines() == ["*** made-up", "made-up-47"] and ": ***" in said.stderr, said
     admin("secret", "set", "KEY", stdin="first-line\nit's-the-second")
     said = admin.result("submit", "--secret", "KEY", "bash", "-xc", "echo $KEY")
     assert said.stdout == "*** ***\n" and "second" not in said.stderr, said

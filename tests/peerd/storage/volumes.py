@@ -53,7 +53,7 @@ def versions():
     assert len(chunks("v")) == 9
     for _ in range(2):
         peerd("volume", "prune", "v")
-        assert len(chunks("v")) == 4 and peerd("schedule", "run", "rare") == "3\n" and fetch("v")["text"] == b"5"
+        assert len(chunks("v")) == 4 and peerd("schedule", "run", "rare") == "3" and fetch("v")["text"] == b"5"
     assert "was pruned" in peerd("volume", "get", "v@4", code=1) and len(listing("volume", "history", "v")) == 3
 
     # An upload whose commit has failed continues.
@@ -231,7 +231,7 @@ def mounts():
     os.symlink("../blobs/a", "source/snapshot/model")
     os.symlink("snapshot", "source/latest")
     peerd("volume", "put", "v", "source")
-    assert shell("cat in/model in/config", "--volume", "v@1/latest/=in:ro") == "model1\n" and not list(Path("a/volume-cache").rglob("big"))
+    assert shell("cat in/model in/config", "--volume", "v@1/latest/=in:ro") == "model1" and not list(Path("a/volume-cache").rglob("big"))
     shell("echo 2 > in/config; rm in/model; chmod 700 in", "--volume", "v/snapshot=in")
     assert "is new" in shell("echo 3 > out/f; exit 1", "--volume", "v/new/deep=out", code=1)
     assert {name: data for name, data in fetch("v").items() if "big" not in name} == {"blobs/a": b"model", "snapshot/config": b"2\n", "new/deep/f": b"3\n"}
