@@ -90,7 +90,9 @@ struct location {
         selector.base_dir = native();
         selector.allow_not_found = true;
         selector.recursive = recursive;
-        return value_of(system()->GetFileInfo(selector), "cannot list the folder");
+        auto found = system()->GetFileInfo(selector);
+        if (!found.ok() && !is_remote()) found = system()->GetFileInfo(selector);  // Arrow fails if the folder appears meanwhile
+        return value_of(std::move(found), "cannot list the folder");
     }
 
     /// Returns the contents of a small file.
