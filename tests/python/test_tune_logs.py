@@ -150,9 +150,10 @@ def test_a_file_may_have_comments():
         "sample = grid",
         "quiet  # a switch",
         """command = sh -c 'echo "$A $* # loss 1"' \\  # goes on""",
-        "    sh {x} #fff # a color",
+        "    sh {x} '#fff' # a color",
     ]
-    done = run(TUNE, "--config", write("tune.conf", "\r\n".join(lines)))
+    unquoted = write("unquoted.conf", "\r\n".join(lines).replace("'#fff'", "#fff"))
+    assert "line 8: #, ; or // would be part of the value" in run(TUNE, "--config", unquoted, code=2).stderr
+    run(TUNE, "--config", write("tune.conf", "\r\n".join(lines)))
     given = {each.read_text() for each in Path("trials").glob("*/*.log")}
     assert given == {"1 # 2 it's #fff # loss 1\n", "1 # 2 c# #fff # loss 1\n"}
-    assert done.stderr.count("\n") == 1 and "line 8: the text from #" in done.stderr

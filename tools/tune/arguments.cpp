@@ -166,8 +166,7 @@ void read_config(const std::string& path, arguments& to) {
             continue;
         }
         const std::string place = path + ", line " + std::to_string(number) + ": ";
-        if (!is_clear)
-            to.warnings.push_back(place + "the text from #, ; or // on is part of the value; quote it, or start a comment with \" # \"");
+        if (!is_clear) throw usage_error(place + "#, ; or // would be part of the value; quote it, or start a comment with \" # \"");
         try {
             if (!whole.empty()) read_setting(whole, to);
         } catch (const usage_error& e) {

@@ -36,7 +36,6 @@ struct arguments {
 
     std::vector<option> options;  ///< in order
     std::vector<std::string> command;
-    std::vector<std::string> warnings;  ///< about the text of a file
 };
 
 std::string help_text();

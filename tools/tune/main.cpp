@@ -117,19 +117,11 @@ void show_study(const arguments& given) {
     print_summary(given, files, found);
 }
 
-arguments parse_and_warn(std::span<const std::string> words) {
-    static bool has_warned = false;  // a process may parse its words before its peer does
-    arguments given = arguments::parse(words);
-    if (std::exchange(has_warned, true)) return given;
-    for (const std::string& each : given.warnings) std::fprintf(stderr, "covey-tune: %s\n", each.c_str());
-    return given;
-}
-
 // NOLINTNEXTLINE(cppcoreguidelines-avoid-reference-coroutine-parameters): the peer outlives its main coroutine
 covey::task<int> run_main(covey::peer& self) {
     arguments given;
     try {
-        given = parse_and_warn(std::span(self.args()).subspan(1));
+        given = arguments::parse(std::span(self.args()).subspan(1));
         if (given.has("show")) throw usage_error("--show cannot be combined with --covey- flags");
         if (!given.has("launched") && !given.launch_words().empty())
             throw usage_error(given.launch_words().front() + " cannot be combined with --covey- flags");
@@ -173,7 +165,7 @@ std::optional<int> run_without_peer(const std::vector<std::string>& words) {
     if ((role != nullptr && std::string_view(role) == "serve") || std::any_of(words.begin(), end, is_for_peer)) return std::nullopt;
     arguments given;
     try {
-        given = parse_and_warn(words);
+        given = arguments::parse(words);
         if (print_information(given)) return 0;
         if (given.has("show")) {
             show_study(given);
