@@ -271,7 +271,7 @@ def mounts():
         for command in (["submit", "--volume", name + "=in", "true"], ["submit", "--volume", name + "=in:ro", "true"], ["volume", "get", name]):
             assert "is incomplete" in peerd(*command, code=1)
         peerd("volume", "put", name, "source")
-        assert shell("cat in/blobs/a", "--volume", name + "=in") == "model\n"
+        assert shell("cat in/blobs/a", "--volume", name + "=in") == "model"
 
     if not shutil.which("bwrap") or subprocess.run(["bwrap", "--dev-bind", "/", "/", "true"], check=False).returncode != 0:
         skip("the rest needs bubblewrap and user namespaces")
