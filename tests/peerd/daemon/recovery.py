@@ -71,7 +71,7 @@ def restored_schedule():
     with contextlib.closing(sqlite3.connect("one/state.db")) as records, records:
         [(value,)] = records.execute("SELECT value FROM records WHERE key = ?", [b"schedule/pay"])
         records.execute("UPDATE records SET value = ? WHERE key = ?", [re.sub(rb'"handled":\d+', b'"handled":1', value), b"schedule/pay"])
-    said = cluster.start("one", "up", "--recover", "--removed", "none").output()
+    said = cluster.start("one", "up", "--recover").output()
     admin("submit", "sleep", "1")  # the schedule has been looked at meanwhile
     [held] = admin.json("ps", "--all", "pay-*")
     assert held["state"] == "suspended" and held["job"] in said and not Path("runs").exists(), said
@@ -96,10 +96,9 @@ def restore():
     assert "`cluster` folder" in admin("up", "--state-dir", "one", "--bind", "127.0.0.1:0", "--recover", code=1)
     shutil.copytree("lost/cluster", "one/cluster")
     Path("go").touch()
-    assert "They have: admin, bob, one; add --removed" in admin("up", "--state-dir", "one", "--recover", code=1)
     assert "names this machine" in admin("up", "--state-dir", "one", "--recover", "--removed", "bob,one", code=1)
-    said = cluster.start("one", "up", "--recover", "--removed", "none").output()
-    assert "held until `peerd rerun ID`: last, later, sweep\n" in said
+    said = cluster.start("one", "up", "--recover").output()
+    assert "held until `peerd rerun ID`: last, later, sweep\n" in said and "for any that were: admin, bob, one\n" in said
     assert [(each["job"], each["state"]) for each in admin.json("ps", "--all")] == [(each, "suspended") for each in ("last", "later", "sweep")]
     admin("rerun", "-d", "later")
     until(lambda: admin.job("later")["reason"], lambda reason: "only `peerd rerun` releases it" in reason)
@@ -181,10 +180,10 @@ def absent_daemons():
     until(lambda: admin.attempt("state").stderr, lambda text: "no majority, because only 1 of 3 voters answer" in text)
     [survivor] = [name for name, each in cluster.daemons.items() if each.child.poll() is None]
     cluster.daemons[survivor].kill()
-    assert "They have: admin, one, three, two;" in admin("up", "--state-dir", survivor, "--recover", code=1)
     lost = sorted(cluster.daemons.keys() - {survivor})
-    address = cluster.start(survivor, "up", "--recover", "--removed", ",".join(lost)).address
-    assert [each["name"] for each in admin.json("accounts", "--address", address) if each["removed"]] == lost
+    daemon = cluster.start(survivor, "up", "--recover", "--removed", ",".join(lost))
+    assert f"for any that were: admin, {survivor}\n" in daemon.output()
+    assert [each["name"] for each in admin.json("accounts", "--address", daemon.address) if each["removed"]] == lost
 
 
 def reports():

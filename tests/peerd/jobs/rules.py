@@ -373,7 +373,7 @@ def restored_access():
     Path("one").rename("lost")
     Path("saved").rename("one")
     shutil.copytree("lost/cluster", "one/cluster")
-    assert "peerd confirm" in cluster.start("one", "up", "--recover", "--removed", "none", "--bind", cluster.daemons["one"].address).output()
+    assert "peerd confirm" in cluster.start("one", "up", "--recover", "--bind", cluster.daemons["one"].address).output()
     lines = until(lambda: alice.attempt("confirm").stdout).splitlines()
     held = ["secret KEPT", "secret REPLACED", "volume notes is shared with bob", "the retention of volume notes"]
     assert lines == [f"suspended: {each}" for each in held] and "all versions" in alice("volume", "retain", "notes"), lines

@@ -52,7 +52,7 @@ void add_state_options(CLI::App& up, state_options& options) {
         ->needs(directory);
     up.add_flag("--recover", options.recovers, "Once, after the other voters are lost for good: continue from this daemon's records")
         ->needs(directory);
-    add("--removed", options.removed, "With certificates: the accounts that were removed since its records, or none", "NAME")
+    add("--removed", options.removed, "With certificates: the accounts that were removed since its records", "NAME")
         ->delimiter(',')
         ->needs("--recover");
 }

@@ -42,7 +42,7 @@ struct state_options {
     unsigned replace_after_s = 60;     ///< a voter that is silent for so long is replaced
     bool creates_store = false;        ///< although it has --join
     bool recovers = false;             ///< continue as the only voter
-    std::vector<std::string> removed;  ///< with `recovers`: the accounts that its records may still admit, or "none"
+    std::vector<std::string> removed;  ///< with `recovers`: the accounts that its records may still admit
 };
 
 }  // namespace peerd

@@ -32,8 +32,8 @@ record_map records_below(const record_map& records, std::string_view prefix) {
     return found;
 }
 
-void warn_of_restored(const char* what, const std::vector<std::string>& names) {
-    if (!names.empty()) std::fprintf(stderr, "peerd: warning: %s: %s\n", what, list_of_names(names, 100).c_str());
+void warn_of_restored(const char* what, const std::vector<std::string>& names, std::size_t max_named = 100) {
+    if (!names.empty()) std::fprintf(stderr, "peerd: warning: %s: %s\n", what, list_of_names(names, max_named).c_str());
 }
 
 bool has_access(const record& of_account) try { return !decode_account(of_account.value).is_removed(); } catch (const std::runtime_error&) {
@@ -51,13 +51,7 @@ std::vector<std::string> names_with_access(const record_map& records) {
 /// Only the administrator knows of removals that the records lack. Applies those to `records` too, with their schedules and apps.
 std::vector<record_change> repeat_removals(const std::vector<std::string>& names, const std::string& own, std::uint64_t version,
                                            record_map& records) {
-    if (names.empty())
-        throw_failure(
-            failure_code::bad_argument,
-            "these records may admit accounts that were removed later. They have: " + list_of_names(names_with_access(records), SIZE_MAX),
-            "add --removed NAME,... with all that were, or --removed none");
     std::vector<record_change> changes;
-    if (names == std::vector<std::string>{"none"}) return changes;
     for (const std::string& name : names) {
         if (name == own || !covey::net::parse_certified_name("covey:peer/" + name))
             throw_failure(failure_code::bad_argument, "--removed " + printable(name) + " names this machine, or no account");
@@ -72,6 +66,8 @@ std::vector<record_change> repeat_removals(const std::vector<std::string>& names
             }
         }
     }
+    warn_of_restored("these have access even if they were removed later; repeat `peerd remove` for any that were",
+                     names_with_access(records), SIZE_MAX);
     return changes;
 }
 
